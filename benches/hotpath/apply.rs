@@ -106,7 +106,7 @@ fn uid(agent: u64) -> InstanceUid {
 }
 
 fn claim(agent: u64) -> SessionOp {
-    SessionOp::Claim { uid: uid(agent), expect: None, transport: Transport::WebSocket }
+    SessionOp::Claim { uid: uid(agent), expect: None, transport: Transport::WebSocket, first: None }
 }
 
 fn first_report(agent: u64) -> SessionOp {

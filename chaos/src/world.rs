@@ -9,11 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
-use ampora_cluster::origin;
 use ampora_raft::consensus::{BootstrapMode, MemberStep};
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{Proposal, SetFeatureLevel};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -301,14 +298,6 @@ async fn form_cluster(handles: &[NodeHandle]) {
     let Some((first, others)) = handles.split_first() else {
         return;
     };
-    // the fleet must support leases before it has a second node
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL });
-    retry_until_success(first, |reply_tx| OperatorRequest::Propose {
-        origin: origin::of_node(first.node),
-        proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),
-        reply_tx,
-    })
-    .await;
     let mut steps: Vec<_> =
         others.iter().map(|handle| MemberStep::AddLearner { node: handle.node, address: handle.name() }).collect();
     steps.push(MemberStep::SetVoters(handles.iter().map(|handle| handle.node).collect()));

@@ -135,7 +135,7 @@ pub enum EnrollmentRefusal {
 pub enum Rejection {
     /// The fleet has already been initialized.
     #[error("the fleet already exists")]
-    AlreadyFounded,
+    AlreadyInitialized,
     /// The epoch is no longer live.
     #[error("epoch {0} of this node has ended")]
     Fenced(Epoch),

@@ -20,8 +20,7 @@ pub use crate::fleet::agents::note_silence::SilenceNote;
 pub use crate::fleet::backups::note_snapshot::SnapshotStep;
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
-pub use crate::fleet::groups::put_group::Assign;
-pub use crate::fleet::groups::put_rendered_group::Rendered;
+pub use crate::fleet::groups::put_group::{Assign, Rendered};
 pub use crate::fleet::regions::change_region::RegionStep;
 pub use crate::fleet::rollouts::move_rollout::{RolloutMove, StageMove};
 pub use crate::fleet::rollouts::note_rollouts::{RolloutNote, StageNote};
@@ -95,29 +94,33 @@ pub(crate) trait Command {
 /// The module, a path below [`crate::fleet`], defines a type that has the variant's name and implements [`Command`].
 /// The payload is that type, or a `Box` of it.
 macro_rules! proposals {
-    ($($name:ident($payload:ty) in $($module:ident)::+,)+) => {
-        $(pub use crate::fleet::$($module)::+::$name;)+
+    ($($(#[$cfg:meta])? $name:ident($payload:ty) in $($module:ident)::+,)+) => {
+        $($(#[$cfg])? pub use crate::fleet::$($module)::+::$name;)+
 
         /// A change to the fleet.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Proposal {
             $(
+                $(#[$cfg])?
                 #[doc = concat!("See [`", stringify!($name), "`].")]
                 $name($payload),
             )+
         }
 
         impl Proposal {
+            /// The names of all variants.
+            pub const NAMES: &[&str] = &[$($(#[$cfg])? stringify!($name),)+];
+
             /// The name of the variant.
-            pub(crate) fn name(&self) -> &'static str {
+            pub fn name(&self) -> &'static str {
                 match self {
-                    $(Self::$name(_) => stringify!($name),)+
+                    $($(#[$cfg])? Self::$name(_) => stringify!($name),)+
                 }
             }
 
             fn command(&self) -> &dyn Command {
                 match self {
-                    $(Self::$name(payload) => Borrow::<$name>::borrow(payload),)+
+                    $($(#[$cfg])? Self::$name(payload) => Borrow::<$name>::borrow(payload),)+
                 }
             }
         }
@@ -126,6 +129,8 @@ macro_rules! proposals {
 
 // The position in this list is the encoded tag. Append new proposals, and never remove or reorder any.
 proposals! {
+    #[cfg(test)]
+    NextFeature(NextFeature) in tests::levels,
     Initialize(Initialize) in cluster::initialize,
     RegisterNode(RegisterNode) in cluster::register_node,
     NodeBatch(NodeBatch) in agents::node_batch,
@@ -140,13 +145,11 @@ proposals! {
     ExpireDeliveries(ExpireDeliveries) in dispatches::expire_deliveries,
     PutToken(PutToken) in tokens::put_token,
     ByOperator(ByOperator) in audit::by_operator,
-    NoteWallTime(NoteWallTime) in cluster::note_wall_time,
     TrimAudit(TrimAudit) in audit::trim_audit,
     NoteRead(NoteRead) in agents::note_read,
     SetLabels(SetLabels) in agents::set_labels,
     ForgetAgent(ForgetAgent) in agents::forget_agent,
     Retention(Retention) in retention,
-    CreateVersionAfter(CreateVersionAfter) in configurations::create_version_after,
     MoveRollout(MoveRollout) in rollouts::move_rollout,
     ForgetFailures(ForgetFailures) in rollouts::forget_failures,
     LiftQuarantine(LiftQuarantine) in rollouts::lift_quarantine,
@@ -182,7 +185,6 @@ proposals! {
     ChangeBrowserSessions(ChangeBrowserSessions) in tokens::change_browser_sessions,
     NoteSilence(NoteSilence) in agents::note_silence,
     MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
-    PutRenderedGroup(PutRenderedGroup) in groups::put_rendered_group,
     StartRollout(Box<StartRollout>) in rollouts::start_rollout,
     ChangeRegion(Box<ChangeRegion>) in regions::change_region,
     NoteBackup(NoteBackup) in backups::note_backup,

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
-use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{AgentRecord, AgentUpdate};
 
 use super::agent::{Agent, ConnectionState};
@@ -64,9 +64,8 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
 /// Builds the report that is committed with this node's claim of an agent, so that a new agent and its data are added
 /// to the fleet in one step.
 ///
-/// Returns `None` if the message has no description, if the fleet already has a description of the agent, or if the
-/// cluster's feature level is below [`SAFETY_LEVEL`], from which a claim can contain a report. Otherwise, leaves
-/// the converted parts of the message in `parts`.
+/// Returns `None` if the message has no description, or if the fleet already has a description of the agent. Otherwise,
+/// leaves the converted parts of the message in `parts`.
 pub fn first_report(
     server: &AgentServer,
     agent: &Agent,
@@ -76,7 +75,7 @@ pub fn first_report(
     message.agent_description.as_ref()?;
     let uid = agent.uid;
     let view = server.consensus.view();
-    if view.fleet.meta().feature_level < SAFETY_LEVEL || view.fleet.agent(uid).is_some() {
+    if view.fleet.agent(uid).is_some() {
         return None;
     }
     let report = Report {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_cluster::origin;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::OPS_MAX;
-use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::Silence;
@@ -37,8 +37,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    // Below `SAFETY_LEVEL`, some nodes may not support `Proposal::NoteSilence`.
-    if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms()) {
+    if !server.liveness.may_act(server.clock.boot_ms()) {
         return;
     }
     let is_leader = server.consensus.status().leader == Some(server.proposer.node);

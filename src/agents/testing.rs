@@ -16,10 +16,9 @@ use ampora_proto::wire;
 use ampora_raft::consensus::type_config::Runtime;
 use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_raft::effect::Effect;
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Initialize, Proposal, RegisterNode, SetFeatureLevel, Tick};
+use ampora_raft::proposal::{Initialize, Proposal, RegisterNode, Tick};
 use ampora_raft::records::Session;
 use ampora_raft::time::{Clock, STEP_MAX_MS};
 use ampora_storage::bodies::Bodies;
@@ -157,8 +156,6 @@ impl TestNodes {
         let dir = tempfile::tempdir().unwrap();
         let mut nodes = Self { consensus, servers: Vec::new(), clock, renewal_tasks: Mutex::default(), _dir: dir };
         nodes.propose(Proposal::Initialize(Initialize { lineage: 1 })).await;
-        let level = FEATURE_LEVEL;
-        nodes.propose(Proposal::SetFeatureLevel(SetFeatureLevel { level })).await;
         for changes in changes {
             nodes.add_node(changes).await;
         }

@@ -260,7 +260,7 @@ impl TestApp {
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: Arc::from("node-one"),
-            version: Arc::from("0.1.0"),
+            version: Arc::from("1.2.3"),
             opamp_address: Arc::from("127.0.0.1:4320"),
             admin_address: Arc::from("127.0.0.1:4321"),
         }));
@@ -314,7 +314,7 @@ impl TestApp {
     /// Adds a connected agent with labels, using `number` as its UID.
     pub(crate) fn add_agent(&self, number: u128, labels: &[(&str, &str)]) -> InstanceUid {
         let uid = InstanceUid::from_u128(number);
-        let granted = self.batch(SessionOp::Claim { uid, expect: None, transport: Transport::WebSocket });
+        let granted = self.batch(SessionOp::Claim { uid, expect: None, transport: Transport::WebSocket, first: None });
         assert!(matches!(granted, OpOutcome::Granted { .. }), "{granted:?}");
         self.report(
             uid,

@@ -20,7 +20,7 @@ const RUNNING_FILE: &str = "node.json";
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredIdentity {
     node_id: u64,
-    /// 32 hexadecimal digits. Absent before the cluster is founded, and in files of older versions.
+    /// 32 hexadecimal digits. Absent before the cluster is founded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
 }

@@ -3,11 +3,11 @@
 //! Unlike other background duties, the task needs no lease to exclude other nodes. Only the leader can change the
 //! membership, and each step takes effect only if the term and the membership are still those that the task observed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ampora_raft::consensus::{Consensus, MemberStep, RaftStatus};
-use ampora_raft::fleet::{Fleet, MEMBERS_LEVEL};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::MemberRole;
 use tokio_util::sync::CancellationToken;
@@ -31,24 +31,14 @@ const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The state that the leader keeps between checks.
 #[derive(Debug, Default)]
 struct MembershipTracker {
-    /// The voters at the previous check.
-    previous_voters: BTreeSet<NodeId>,
-    /// The demoted nodes. Used only at feature levels below `MEMBERS_LEVEL`, where the replicated state cannot store
-    /// demotions. This set is lost when the leader changes.
-    demoted: BTreeSet<NodeId>,
     /// The number of checks for which each removed node has remained a learner.
     leaving_checks: BTreeMap<NodeId, u32>,
 }
 
 impl MembershipTracker {
-    /// Records the voters that became learners since the previous check, and drops nodes that are no longer learners.
+    /// Drops nodes that are no longer learners.
     fn observe(&mut self, status: &RaftStatus) {
-        let learners = status.learners.iter().copied();
-        let former_voters: Vec<NodeId> = learners.filter(|node| self.previous_voters.contains(node)).collect();
-        self.demoted.extend(former_voters);
-        self.demoted.retain(|node| status.learners.contains(node));
         self.leaving_checks.retain(|node, _| status.learners.contains(node));
-        self.previous_voters = status.voters.iter().copied().collect();
     }
 
     /// Counts one check for a removed node. Returns whether the node has had enough time to learn of its removal.
@@ -101,7 +91,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
         };
         tracker.observe(&status);
         let view = consensus.view();
-        let membership = membership_view(&status, &view.fleet, &tracker, voters_max);
+        let membership = membership_view(&status, &view.fleet, voters_max);
         let Some(change) = plan::next_change(&membership) else {
             continue;
         };
@@ -125,7 +115,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
     }
 }
 
-fn membership_view(status: &RaftStatus, fleet: &Fleet, tracker: &MembershipTracker, voters_max: u32) -> MembershipView {
+fn membership_view(status: &RaftStatus, fleet: &Fleet, voters_max: u32) -> MembershipView {
     let lag = status.matched.iter().map(|(node, index)| {
         let entries_behind = status.committed_index.saturating_sub(*index);
         (*node, entries_behind)
@@ -136,11 +126,7 @@ fn membership_view(status: &RaftStatus, fleet: &Fleet, tracker: &MembershipTrack
         peers: fleet.peers().map(|peer| peer.id).collect(),
         lag: lag.collect(),
         leader: status.node,
-        demoted: if fleet.meta().feature_level >= MEMBERS_LEVEL {
-            fleet.demoted_nodes().collect()
-        } else {
-            tracker.demoted.clone()
-        },
+        demoted: fleet.demoted_nodes().collect(),
         voters_max: usize::try_from(voters_max).unwrap_or(usize::MAX),
     }
 }
@@ -166,19 +152,6 @@ mod tests {
             leader_contact_ms: Some(0),
             matched: Vec::new(),
         }
-    }
-
-    #[test]
-    fn a_demoted_node_is_not_promoted_again() {
-        let mut tracker = MembershipTracker::default();
-        tracker.observe(&status(&[1], &[2]));
-        assert!(tracker.demoted.is_empty(), "a new learner should not count as demoted");
-        tracker.observe(&status(&[1, 2, 3], &[]));
-        tracker.observe(&status(&[1, 2], &[3]));
-        tracker.observe(&status(&[1, 2], &[3]));
-        assert_eq!(tracker.demoted, [NodeId(3)].into());
-        tracker.observe(&status(&[1, 2, 3], &[]));
-        assert!(tracker.demoted.is_empty(), "a promotion should clear the demotion");
     }
 
     #[test]

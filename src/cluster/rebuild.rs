@@ -154,8 +154,8 @@ pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Re
         match request.await.map(|response| response.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
             // This member knows a leader, whose own answer is the better reason to report.
-            Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
-            Ok(Err(ProposeError::NotLeader { hint: None })) => {
+            Ok(Err(ProposeError::NotLeader { hint: Some(_), .. })) => {}
+            Ok(Err(ProposeError::NotLeader { hint: None, .. })) => {
                 "the cluster has no leader".clone_into(&mut why);
             }
             Ok(Err(error)) => why = error.to_string(),

@@ -17,7 +17,7 @@ use ampora_raft::ids::NodeId;
 use ampora_storage::backup::Header;
 use ampora_storage::replay::ReplayedStore;
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
-use ampora_storage::store::{Store, StoreOptions, is_in_use};
+use ampora_storage::store::{Store, StoreOptions, check_version, is_in_use};
 use anyhow::{Context, bail, ensure};
 use futures_util::future::join_all;
 
@@ -61,6 +61,7 @@ impl StoppedNode {
     /// Fails if the directory is in use, belongs to another user, or holds no complete fleet.
     pub fn open(config: &Config) -> anyhow::Result<Self> {
         let data_dir = config.node.data_dir.clone();
+        check_version(&data_dir)?;
         let node = prepare_data_dir(config)?.node;
         ensure!(is_in_use(&data_dir) != Some(true), "node {node} is running: stop it first");
         ensure!(

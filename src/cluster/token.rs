@@ -32,9 +32,6 @@ const TEXT_BYTES_MAX: usize = 4_096;
 /// The version of the binary format and of the key derivation.
 const VERSION: u8 = 2;
 
-/// The newest obsolete version. For such tokens, the fleet stored a hash of the secret instead of a derived key.
-const VERSION_WITHOUT_KEY: u8 = 1;
-
 /// The size of the trailing checksum, which detects truncated or mistyped tokens.
 const CHECKSUM_BYTES: usize = 4;
 
@@ -60,15 +57,12 @@ pub enum JoinTokenError {
     /// The token is truncated or corrupt.
     #[error("the join token is damaged: copy it whole")]
     Damaged,
-    /// The token has an obsolete format.
-    #[error("the join token was made by an older version: make a new one")]
-    Older,
-    /// The token has a newer format.
+    /// The token has another format.
     #[error(
         "the join token has format {0}, which this version does not support: use the version \
          of the cluster"
     )]
-    Newer(u8),
+    OtherFormat(u8),
 }
 
 impl DecodedJoinToken {
@@ -113,8 +107,7 @@ impl DecodedJoinToken {
         let mut reader = TokenReader(payload);
         match reader.read_byte() {
             Some(VERSION) => reader.read_token().ok_or(JoinTokenError::Damaged),
-            Some(0..=VERSION_WITHOUT_KEY) => Err(JoinTokenError::Older),
-            Some(other) => Err(JoinTokenError::Newer(other)),
+            Some(other) => Err(JoinTokenError::OtherFormat(other)),
             None => Err(JoinTokenError::Damaged),
         }
     }
@@ -134,7 +127,7 @@ impl DecodedJoinToken {
         let encoded = encoded.ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
         Self::decode(&format!("{PREFIX}{encoded}")).map_err(|error| match error {
             JoinTokenError::MissingPrefix | JoinTokenError::Damaged => "the invitation is damaged: copy it whole",
-            JoinTokenError::Older | JoinTokenError::Newer(_) => "the invitation has the format of another version",
+            JoinTokenError::OtherFormat(_) => "the invitation has the format of another version",
         })
     }
 

@@ -22,7 +22,7 @@ use ampora_cluster::{JoinError, JoiningNode, Peering, PendingMove};
 use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_proto::wire;
-use ampora_raft::consensus::{self, Consensus, RowStore};
+use ampora_raft::consensus::{Consensus, RowStore};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole};
@@ -135,13 +135,12 @@ impl NodeBackend {
         self.draining.store(true, Ordering::Release);
     }
 
-    /// Converts a consensus error. If there is no leader, the result explains why.
-    fn explain_error(&self, error: consensus::ProposeError) -> ProposeError {
-        let mut refusal = convert_error(error);
-        if let ProposeError::NotLeader { why, .. } = &mut refusal {
+    /// Adds to an error why there is no leader, if that is its cause.
+    fn explain_error(&self, mut error: ProposeError) -> ProposeError {
+        if let ProposeError::NotLeader { why, .. } = &mut error {
             *why = ampora_cluster::explain_no_leader(&self.consensus().status(), &self.unreachable());
         }
-        refusal
+        error
     }
 
     fn consensus(&self) -> &Consensus {
@@ -414,14 +413,4 @@ impl Backend for NodeBackend {
 
 fn reported_file((name, file): (String, wire::AgentConfigFile)) -> ReportedFile {
     ReportedFile { name: name.into(), content_type: file.content_type.into(), body: file.body }
-}
-
-fn convert_error(error: consensus::ProposeError) -> ProposeError {
-    match error {
-        consensus::ProposeError::NotLeader { hint } => ProposeError::NotLeader { hint, why: String::new() },
-        consensus::ProposeError::Unavailable(reason) => ProposeError::Unavailable(reason),
-        consensus::ProposeError::Overloaded => ProposeError::Overloaded,
-        consensus::ProposeError::OutcomeUnknown => ProposeError::OutcomeUnknown,
-        consensus::ProposeError::Stopped => ProposeError::Stopped,
-    }
 }

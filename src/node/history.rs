@@ -9,7 +9,6 @@ use ampora_agents::server::AgentServer;
 use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
 use ampora_base::tasks::Tasks;
-use ampora_base::telemetry::history::DropReason;
 use ampora_cluster::peer::Peers;
 use ampora_history::postgres::PostgresHandle;
 use ampora_history::postgres::exporter::{self, ExportContext};
@@ -21,7 +20,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, StreamId};
-use ampora_storage::history::spool::{self, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
+use ampora_storage::history::spool::{DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -49,13 +48,6 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
     let disk = Disk::new(&path, None);
     let directory = Arc::new(DiskDirectory::create(&path, disk.clone())?);
     let limits = SpoolLimits::for_size(config.history.spool_max_bytes);
-    match spool::import_sled(&path, directory.clone(), limits) {
-        Ok(damaged) => DropReason::Damaged.count(damaged),
-        Err(error) => tracing::error!(
-            %error,
-            "cannot convert the history of an earlier version; the next start tries again"
-        ),
-    }
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
     let spool = Arc::new(Spool::open(directory, node, stream, limits)?);
     let sink = SpoolSink { spool: spool.clone(), disk, rules: SpoolRetention::of(config) };

@@ -37,12 +37,12 @@ pub(super) enum LogState {
 pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
     Superseded::check_marker(data_dir)?;
     ampora_cluster::recover::finish_interrupted(data_dir)
-        .map_err(|source| RunError::File { what: "the recovered cluster", source })?;
+        .map_err(|source| RunError::Setup { what: "the recovered cluster", source })?;
     if let Some(set_aside_dir) = PendingMove::finish(data_dir)? {
         tracing::warn!("the data that this node had before it joined was set aside in {}", set_aside_dir.display());
     }
     let set_aside_dir =
-        rebuild::set_aside(data_dir).map_err(|source| RunError::File { what: "a new store", source })?;
+        rebuild::set_aside(data_dir).map_err(|source| RunError::Setup { what: "a new store", source })?;
     let Some(set_aside_dir) = set_aside_dir else {
         return Ok(LogState::Normal);
     };
@@ -64,8 +64,8 @@ pub(super) async fn may_use_log(
     else {
         return Ok(true);
     };
-    let file_error = |what| move |source| RunError::File { what, source };
-    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(file_error("the log"))?;
+    let setup_error = |what| move |source| RunError::Setup { what, source };
+    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(setup_error("the log"))?;
     let checking = async { Ok(ampora_cluster::check_restart(peering.clone(), identity, last_log_index).await) };
     // Also ask all peers whether the cluster was recovered without this node.
     let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity, |_| true))?;
@@ -91,7 +91,7 @@ pub(super) async fn may_use_log(
 /// Fails if the marker file cannot be written.
 pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
     let scheduled = rebuild::schedule(data_dir, SystemClock.wall_ms());
-    scheduled.map_err(|source| RunError::File { what: "begin-again.json", source })
+    scheduled.map_err(|source| RunError::Setup { what: "begin-again.json", source })
 }
 
 /// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership. Also starts the tasks
@@ -110,7 +110,7 @@ pub(super) async fn serve_raft(
     let node = consensus.status().node;
     if log_state == LogState::Emptied {
         let result = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
-        result.map_err(|source| RunError::File { what: "the rebuild of this node", source })?;
+        result.map_err(|source| RunError::Setup { what: "the rebuild of this node", source })?;
         tracing::info!("the leader allowed this node to rebuild");
         lag.set(None);
     }
@@ -131,5 +131,5 @@ pub(super) fn finish_rebuild(consensus: &Consensus, data_dir: &Path) -> Result<(
         return Ok(());
     }
     consensus.allow_elections();
-    rebuild::finish(data_dir).map_err(|source| RunError::File { what: "catching-up.json", source })
+    rebuild::finish(data_dir).map_err(|source| RunError::Setup { what: "catching-up.json", source })
 }

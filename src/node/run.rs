@@ -29,7 +29,7 @@ use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
-use ampora_storage::store::{OpenError, Store, StoreOptions};
+use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
 
 use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
@@ -120,7 +120,7 @@ pub enum RunError {
     },
     /// A file, directory or thread could not be set up.
     #[error("cannot set up {what}")]
-    File {
+    Setup {
         /// The resource concerned.
         what: &'static str,
         /// The I/O error.
@@ -153,6 +153,7 @@ pub async fn run(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
+    check_version(&data_dir)?;
     let log_state = resume::set_aside(&data_dir)?;
     let stored = NodeIdentity::read(&data_dir, config.node.id)?;
     let store = Arc::new(Store::open(&data_dir, &store_options())?);
@@ -463,5 +464,5 @@ async fn run_metrics_upkeep(metrics: Metrics, stop: tokio_util::sync::Cancellati
 }
 
 fn setup_error(what: &'static str) -> impl FnOnce(io::Error) -> RunError {
-    move |source| RunError::File { what, source }
+    move |source| RunError::Setup { what, source }
 }

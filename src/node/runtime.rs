@@ -38,7 +38,7 @@ impl DedicatedRuntime {
 
     fn start(mut builder: Builder, what: &'static str) -> Result<Self, RunError> {
         let runtime = builder.enable_all().build();
-        let runtime = runtime.map_err(|source| RunError::File { what, source })?;
+        let runtime = runtime.map_err(|source| RunError::Setup { what, source })?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 

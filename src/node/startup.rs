@@ -179,8 +179,8 @@ pub(super) async fn register(
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let outcome = propose_at_startup(consensus, node, Proposal::Initialize(Initialize { lineage })).await?;
-        let already_founded = Outcome::Rejected(Rejection::AlreadyFounded);
-        if outcome != Outcome::Done && outcome != already_founded {
+        let already_initialized = Outcome::Rejected(Rejection::AlreadyInitialized);
+        if outcome != Outcome::Done && outcome != already_initialized {
             return Err(RunError::Refused(Box::new(outcome)));
         }
         let level = FEATURE_LEVEL;
@@ -269,7 +269,7 @@ pub(super) async fn renew_admin_token(
 ) -> Result<(), RunError> {
     let fleet = consensus.view().fleet.clone();
     let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_ms(), entropy::bytes())
-        .map_err(|source| RunError::File { what: "the admin token", source })?;
+        .map_err(|source| RunError::Setup { what: "the admin token", source })?;
     let Some(token) = token else { return Ok(()) };
     let outcome = propose_at_startup(consensus, node, Proposal::PutToken(PutToken { token })).await?;
     if outcome == Outcome::Done {

@@ -12,7 +12,6 @@ use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
 use ampora_history::reader::HistoryReader;
 use ampora_raft::consensus::RaftStatus;
-use ampora_raft::fleet::SCALE_LEVEL;
 use ampora_raft::records::Peer;
 use ampora_storage::disk::Disk;
 use futures_util::future::join_all;
@@ -73,10 +72,6 @@ impl UsageMeter {
     }
 
     async fn measure_peer(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
-        // Nodes below this feature level do not know `PeerCall::Usage`.
-        if peer.level < SCALE_LEVEL {
-            return Err("it runs an older version".to_owned());
-        }
         let sent_ms = self.server.clock.wall_ms();
         let answer = self.history.peers.request(peer.id, &PeerCall::Usage, NODE_TIMEOUT).await;
         let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {

@@ -52,12 +52,8 @@ pub enum EnvelopeKind {
     BackupRows = 7,
     /// The end of a backup.
     BackupEnd = 8,
-    /// The header of a history stream in a spool of version 0.1 or 0.2.
-    HistoryStream = 9,
-    /// A history event in a spool of version 0.1 or 0.2.
-    SpooledEvent = 10,
     /// The export cursors and the hidden events of a history spool.
-    SpoolMarks = 11,
+    SpoolMarks = 9,
     /// A request to another node. Never stored.
     PeerCall = 32,
     /// A response of another node. Never stored.

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+use ampora_raft::fleet::FIRST_LEVEL;
+
 use crate::format;
 
 /// Largest default watermark. On a small disk, the default is a tenth of the disk size.
@@ -40,13 +42,13 @@ pub struct DiskState {
 impl Disk {
     /// Creates a handle for the disk that holds `path`. `watermark` replaces the default watermark.
     pub fn new(path: &Path, watermark: Option<u64>) -> Self {
-        Self { path: path.to_owned(), watermark, format_level: Arc::default() }
+        Self { path: path.to_owned(), watermark, format_level: Arc::new(FIRST_LEVEL.into()) }
     }
 
     /// Marks the directory as requiring a feature level. Call this before writing rows of that level.
     pub(crate) fn raise_format(&self, level: u16) -> io::Result<()> {
         if level > self.format_level.load(Ordering::Relaxed) {
-            format::raise(&self.path, level)?;
+            format::write(&self.path, level)?;
             self.format_level.store(level, Ordering::Relaxed);
         }
         Ok(())

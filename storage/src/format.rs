@@ -1,39 +1,65 @@
 //! The `format` file, which prevents a program from opening a data directory that it cannot read.
 //!
-//! Up to feature level 4, the format number is 1. From level 5 on, it equals the feature level and is followed by a
-//! remark that names the required Ampora version. An older program prints this remark in its error message, because
-//! it cannot know which later version introduced the level.
+//! The file holds the feature level of the data, followed by a remark that names the required version of Ampora. An
+//! older program prints this remark in its error message, because it cannot know which version introduced the level.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use ampora_raft::fleet::{SCALE_LEVEL, first_version};
+use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 
 /// The text with which the file starts.
-pub(crate) const FORMAT_PREFIX: &str = "ampora data";
+const PREFIX: &str = "ampora data";
+
+/// The highest number in a file of the retired format, which lacks the word `level`.
+const RETIRED_MAX: u16 = 5;
 
 /// Temporary name of the file while it is written.
 pub(crate) const FORMAT_TEMP_FILE: &str = "format.new";
 
-/// Writes the file of a new directory.
-pub(crate) fn create(path: &Path) -> io::Result<()> {
-    write(path, "1")
+/// Tells an operator how to leave the retired format of data directories and backups behind.
+pub(crate) const WAY_ACROSS: &str = "run `ampora export` against a node of the version that wrote it, then start this \
+                                     version with an empty data directory and run `ampora apply`";
+
+/// What the file says about its directory.
+#[derive(Debug)]
+pub(crate) enum Format {
+    /// This program can read the directory.
+    Readable,
+    /// The directory is older than the first feature level.
+    Retired,
+    /// A newer program wrote the directory, and described its format with this text.
+    Newer(String),
+    /// Another program wrote the file.
+    Foreign,
 }
 
-/// Records that the directory holds data of a feature level. Below [`SCALE_LEVEL`] (5), the format number stays 1.
-pub(crate) fn raise(path: &Path, level: u16) -> io::Result<()> {
-    match first_version(level).filter(|_| level >= SCALE_LEVEL) {
-        Some(version) => write(path, &format!("{level} (needs ampora {version} or later)")),
-        None => Ok(()),
-    }
+/// Reads the file of the directory `path`.
+pub(crate) fn read(path: &Path) -> io::Result<Format> {
+    let text = std::fs::read_to_string(path.join("format"))?;
+    let Some(found) = text.strip_prefix(PREFIX).map(str::trim) else {
+        return Ok(Format::Foreign);
+    };
+    let starts_within = |text: &str, max: u16| {
+        let number = text.split(' ').next().and_then(|number| number.parse::<u16>().ok());
+        number.is_some_and(|number| number <= max)
+    };
+    Ok(match found.strip_prefix("level ") {
+        Some(level) if starts_within(level, FEATURE_LEVEL) => Format::Readable,
+        None if starts_within(found, RETIRED_MAX) => Format::Retired,
+        Some(_) | None => Format::Newer(found.to_owned()),
+    })
 }
 
-/// Writes the file atomically. A partial file would make the directory look as if another program had created it.
-fn write(path: &Path, format: &str) -> io::Result<()> {
+/// Records that the directory `path` holds data of a feature level.
+///
+/// The file is replaced atomically. A partial file would make the directory look as if another program had created it.
+pub(crate) fn write(path: &Path, level: u16) -> io::Result<()> {
+    let remark = first_version(level).map(|version| format!(" (needs ampora {version} or later)"));
     let temporary = path.join(FORMAT_TEMP_FILE);
     let mut file = File::create(&temporary)?;
-    file.write_all(format!("{FORMAT_PREFIX} {format}\n").as_bytes())?;
+    file.write_all(format!("{PREFIX} level {level}{}\n", remark.unwrap_or_default()).as_bytes())?;
     file.sync_all()?;
     std::fs::rename(&temporary, path.join("format"))?;
     File::open(path)?.sync_all()

@@ -216,32 +216,6 @@ pub fn walk(
     }
 }
 
-/// Like [`walk`], but calls `visit` with every key that has a part, even if its value is damaged.
-pub(crate) fn walk_keys(
-    kv: &dyn Kv,
-    from: &[u8],
-    to: &[u8],
-    mut visit: impl FnMut(&[u8]) -> io::Result<()>,
-) -> io::Result<()> {
-    let mut from = from.to_vec();
-    let mut previous: Vec<u8> = Vec::new();
-    loop {
-        let page = kv.range(&from, to, PAIRS_PER_READ)?;
-        let Some((last, _)) = page.last() else {
-            return Ok(());
-        };
-        from.clone_from(last);
-        from.push(0);
-        for (mut key, _) in page {
-            key.truncate(key.len().saturating_sub(NUMBER_BYTES));
-            if key != previous {
-                visit(&key)?;
-                previous = key;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -148,7 +148,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         );
         let state = AppliedState::founded(cluster.node, self.header.applied_index);
         let store = Store::open_to_restore(path, options)?;
-        format::raise(path, self.fleet.meta().feature_level).map_err(io_error("write the format"))?;
+        format::write(path, self.fleet.meta().feature_level).map_err(io_error("write the format"))?;
         store.log().begin(cluster.node, &state).map_err(io_error("begin the log"))?;
         self.file.rewind().map_err(io_error("read the file again"))?;
         let mut backup_rows = BackupRows::open(&mut self.file)?;

@@ -6,13 +6,13 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::fleet::{FEATURE_LEVEL, FIRST_LEVEL};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskState};
 use crate::flush::{FlushTimer, Flusher, untimed};
-use crate::format::{self, FORMAT_PREFIX, FORMAT_TEMP_FILE};
+use crate::format::{self, FORMAT_TEMP_FILE, Format, WAY_ACROSS};
 use crate::kv::{FatalErrorHandler, Kv, SledKv};
 use crate::log::Log;
 use crate::rows::Rows;
@@ -66,8 +66,11 @@ pub enum OpenError {
     /// A restore into the directory was interrupted.
     #[error("a restore into {0} did not finish: empty the directory and restore the backup again")]
     Unfinished(PathBuf),
+    /// The directory has the format from before the first feature level.
+    #[error("{0} has an older format that this program cannot read, and was left unchanged: {WAY_ACROSS}")]
+    Retired(PathBuf),
     /// A newer program wrote the directory.
-    #[error("{path} has format {found}, this program reads up to {FEATURE_LEVEL}: use a newer ampora")]
+    #[error("{path} has format {found}, this program reads up to level {FEATURE_LEVEL}: use a newer ampora")]
     Newer {
         /// The directory.
         path: PathBuf,
@@ -103,7 +106,7 @@ impl Store {
     /// Opens the directory, or creates it if it does not exist.
     ///
     /// # Errors
-    /// Fails if the directory is in use, was not created by ampora, has a newer format, is damaged, or if the disk is
+    /// Fails if the directory is in use, was not created by ampora, has another format, is damaged, or if the disk is
     /// almost full. The directory is unchanged then.
     pub fn open(path: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
         if has_restore_marker(path) {
@@ -148,7 +151,7 @@ impl Store {
                 .map_err(io("mark the directory"))?;
         }
         if is_new {
-            format::create(path).map_err(io("write the format"))?;
+            format::write(path, FIRST_LEVEL).map_err(io("write the format"))?;
         }
         let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone()).map_err(io("open the store"))?;
         let kv = Arc::new(kv);
@@ -255,26 +258,27 @@ fn lock_holder_pid(path: &Path) -> Option<String> {
 }
 
 /// Checks that this program can use the directory, by reading its `format` file. Returns true if it was never used.
-/// The format version is a feature level, so a version above this program's level comes from a newer program.
 fn check_format(path: &Path) -> Result<bool, OpenError> {
-    let text = match std::fs::read_to_string(path.join("format")) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound && is_unused(path) => {
-            return Ok(true);
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(OpenError::Foreign(path.to_owned()));
-        }
-        Err(source) => {
-            return Err(OpenError::Io { path: path.to_owned(), step: "read the format", source });
-        }
-    };
-    let found = text.trim_end().strip_prefix(FORMAT_PREFIX).map(str::trim);
-    let parse_version = |found: &str| found.split(' ').next().unwrap_or_default().parse::<u16>();
-    match found.map(|found| (found, parse_version(found))) {
-        Some((_, Ok(version))) if version <= FEATURE_LEVEL => Ok(false),
-        Some((found, _)) => Err(OpenError::Newer { path: path.to_owned(), found: found.to_owned() }),
-        None => Err(OpenError::Foreign(path.to_owned())),
+    match format::read(path) {
+        Ok(Format::Readable) => Ok(false),
+        Ok(Format::Retired) => Err(OpenError::Retired(path.to_owned())),
+        Ok(Format::Newer(found)) => Err(OpenError::Newer { path: path.to_owned(), found }),
+        Ok(Format::Foreign) => Err(OpenError::Foreign(path.to_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && is_unused(path) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(OpenError::Foreign(path.to_owned())),
+        Err(source) => Err(OpenError::Io { path: path.to_owned(), step: "read the format", source }),
+    }
+}
+
+/// Checks that no other version has left a format that this program cannot read. Call this before anything in the
+/// directory is changed. All other problems are left to [`Store::open`].
+///
+/// # Errors
+/// Fails if the format is retired or newer.
+pub fn check_version(path: &Path) -> Result<(), OpenError> {
+    match check_format(path) {
+        Err(error @ (OpenError::Retired(_) | OpenError::Newer { .. })) => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -394,5 +398,30 @@ mod tests {
         let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(refused.to_string().contains("format 99"), "{refused}");
         assert!(!dir.path().join("store").try_exists().unwrap());
+    }
+
+    #[test]
+    fn a_directory_of_the_retired_format_is_refused_unchanged() {
+        for text in ["ampora data 1\n", "ampora data 5 (a remark)\n"] {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::write(dir.path().join("format"), text).unwrap();
+            let refused = Store::open(dir.path(), &StoreOptions::default()).unwrap_err().to_string();
+            assert!(refused.contains("`ampora export`") && refused.contains("`ampora apply`"), "{refused}");
+            assert_eq!(check_version(dir.path()).unwrap_err().to_string(), refused);
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+            assert_eq!(std::fs::read_to_string(dir.path().join("format")).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn a_directory_is_refused_once_it_holds_a_higher_level() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
+        let text = std::fs::read_to_string(dir.path().join("format")).unwrap();
+        assert_eq!(text, "ampora data level 1 (needs ampora 0.3.0 or later)\n");
+        store.disk.raise_format(FEATURE_LEVEL).unwrap();
+        check_version(dir.path()).unwrap();
+        store.disk.raise_format(FEATURE_LEVEL + 1).unwrap();
+        assert!(matches!(check_version(dir.path()), Err(OpenError::Newer { .. })));
     }
 }

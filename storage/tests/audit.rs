@@ -64,6 +64,7 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
         priority: Some(priority),
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     });
     let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));

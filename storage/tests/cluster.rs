@@ -11,10 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Initialize, Proposal, PutGroup, RegisterNode, SetFeatureLevel, StageBody};
+use ampora_raft::proposal::{Assign, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
 use cluster::network::{Cluster, DEADLINE, Member, eventually};
@@ -27,6 +26,7 @@ fn create_group(name: &str) -> Proposal {
         priority: None,
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     })
 }
 
@@ -38,6 +38,7 @@ fn set_priority(priority: i32) -> Proposal {
         priority: Some(priority),
         assign: Assign::Keep,
         pace: None,
+        rendered: None,
     })
 }
 
@@ -63,8 +64,6 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
     one.propose(Proposal::Initialize(Initialize { lineage: 7 })).await.unwrap();
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL });
-    one.propose(level).await.unwrap();
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }

@@ -71,6 +71,7 @@ fn put_group(n: usize, selector_bytes: usize) -> Proposal {
         priority: i32::try_from(n).ok(),
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     })
 }
 

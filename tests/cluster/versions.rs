@@ -50,7 +50,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
     let request = async |level| {
         ampora_cluster::peer::join(address, keys, &token_key, &node_key, join_request(level), TIMEOUT).await
     };
-    let received = runtime().block_on(request(1)).unwrap();
+    let received = runtime().block_on(request(0)).unwrap();
     let JoinResponse::Refused { code, text } = received else {
         panic!("the node was accepted: {received:?}");
     };

@@ -32,3 +32,28 @@ fn a_foreign_or_newer_directory_is_refused() {
     let file_count = fs::read_dir(&data).unwrap().count();
     assert_eq!(file_count, 2, "the directory is unchanged");
 }
+
+#[test]
+fn a_directory_or_backup_of_the_retired_format_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, backup) = (home.path().join("data"), home.path().join("old.backup"));
+    let assert_refused = |args: &[String]| {
+        let (status, stderr) = run_to_exit(program(), args);
+        assert_eq!(status.code(), Some(1), "{stderr}");
+        assert!(stderr.contains("`ampora export`") && stderr.contains("`ampora apply`"), "{stderr}");
+    };
+    fs::write(&backup, b"ampora backup\r\n\x1a\0\0\0\x01H").unwrap();
+    assert_refused(
+        &["backup", "restore", backup.to_str().unwrap(), "--data-dir", data.to_str().unwrap()].map(str::to_owned),
+    );
+    assert!(!data.exists());
+
+    // The marker of a rebuild would make a node set the store aside.
+    fs::create_dir_all(data.join("store")).unwrap();
+    fs::write(data.join("format"), "ampora data 1\n").unwrap();
+    fs::write(data.join("begin-again.json"), "{}").unwrap();
+    let modified = || fs::metadata(&data).unwrap().modified().unwrap();
+    let before = modified();
+    assert_refused(&serve_args(&data));
+    assert_eq!((modified(), fs::read_dir(&data).unwrap().count()), (before, 3), "the directory is unchanged");
+}

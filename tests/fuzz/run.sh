@@ -20,10 +20,25 @@ cargo metadata --locked --format-version 1 --manifest-path tests/fuzz/Cargo.toml
 # The sanitizer and the coverage are unstable options, so the pinned stable compiler runs in bootstrap mode.
 RUSTC_BOOTSTRAP=1 "$FUZZER" build --fuzz-dir tests/fuzz --target-dir "$target_dir/fuzz"
 
-# The corpus of the message target also contains recorded messages of real agents.
+# The corpus of the message target also contains recorded messages of real agents. That of the entry target also
+# contains the golden samples of stored values, so that it follows every change of their format.
 seeds() {
 	if [ "$1" = frame ]; then echo proto/tests/vectors; fi
+	if [ "$1" = entry ]; then echo "$found/golden"; fi
 }
+
+# Turns each sample of a golden file into an input: the bytes $2, then the value without its envelope.
+unpack_golden() {
+	local name hex
+	mkdir -p "$found/golden"
+	while read -r name hex; do
+		tr a-f A-F <<< "$2${hex:18:-8}" | basenc --base16 --decode > "$found/golden/$1-$name"
+	done < "storage/tests/golden/$1.txt"
+}
+
+# The first byte selects the type. A proposal also needs the id of a log entry and the tag of its payload.
+unpack_golden proposals 8003010101
+unpack_golden rows 85
 
 # Keep one input for each edge of the program, and all inputs with a descriptive name.
 keep() {

@@ -96,12 +96,14 @@ async fn check_handshakes(node: &Node, member: &Key) {
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
     let before = node.refusals();
-    let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/1")));
+    let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/2")));
     assert!(old.await.is_err(), "only TLS 1.3 is accepted");
-    let other = Client::open(node.address, settings(Some(member), &TLS13, Some("h2"))).await;
-    let close_reason = other.err().unwrap();
-    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(NoApplicationProtocol)));
-    node.wait_for_refusals(&before, &[("handshake", 2)]).await;
+    for protocol in ["h2", "ampora-peer/1"] {
+        let other = Client::open(node.address, settings(Some(member), &TLS13, Some(protocol))).await;
+        let close_reason = other.err().unwrap();
+        assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(NoApplicationProtocol)));
+    }
+    node.wait_for_refusals(&before, &[("handshake", 3)]).await;
 
     let before = node.refusals();
     let without = Client::open(node.address, settings(Some(member), &TLS13, None)).await;
@@ -113,7 +115,7 @@ async fn check_keys(node: &Node, member: &Key) {
     // with TLS 1.3, the handshake of the client is complete before the server has checked its certificate
     for (key, expected) in [(None, CertificateRequired), (Some(Key::new()), AccessDenied)] {
         let before = node.refusals();
-        let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/1"));
+        let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/2"));
         let mut client = Client::open(node.address, settings).await.unwrap();
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;

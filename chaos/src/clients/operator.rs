@@ -109,7 +109,7 @@ impl Operator {
     }
 
     fn send_to_random_node(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
-        let no_leader = ProposeError::NotLeader { hint: None };
+        let no_leader = ProposeError::not_leader(None);
         let handles = self.clients.handles.clone();
         let handle = self.rng.pick(&handles).ok_or(no_leader.clone())?;
         let sender = handle.with(|process| process.requests.clone()).ok_or(no_leader.clone())?;
@@ -168,6 +168,7 @@ impl Operator {
                 size: u32::try_from(size).unwrap_or(0),
             }],
             comment: "".into(),
+            after: None,
         });
         let Some(Outcome::Version { version, .. }) = self.request(version).await else {
             return None;
@@ -263,6 +264,7 @@ impl Operator {
             priority: Some(value),
             assign: Assign::Keep,
             pace: None,
+            rendered: None,
         });
         let outcome = self.request(put).await;
         let ended_us = self.clients.trace.now_us();
@@ -290,6 +292,7 @@ fn assign(version: u32, pace: Pace) -> Proposal {
         priority: None,
         assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
         pace: Some(pace),
+        rendered: None,
     })
 }
 

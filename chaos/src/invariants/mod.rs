@@ -185,11 +185,8 @@ impl Oracle {
     }
 
     /// Called when the holder of the simulated lease has written an entry.
-    pub fn wrote_under_lease(&self, node: NodeId, fence: Option<Fence>, index: u64) {
-        if let Some(fence) = fence {
-            let mut state = self.state.lock();
-            state.one_holder.record_write(&self.trace, node, fence, index);
-        }
+    pub fn wrote_under_lease(&self, node: NodeId, fence: Fence, index: u64) {
+        self.state.lock().one_holder.record_write(&self.trace, node, fence, index);
     }
 
     /// Checks that at most one of the running nodes may act under the simulated lease. Called in every step.

@@ -8,10 +8,9 @@ use futures_util::future::join_all;
 
 use super::handle::Consensus;
 use super::wire::RaftRequest;
-use crate::fleet::SAFETY_LEVEL;
 use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
-use crate::proposal::{NoteClock, NoteWallTime, Proposal};
+use crate::proposal::{NoteClock, Proposal};
 
 /// How long to wait for the clock of one member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,11 +33,10 @@ pub struct ClockComparison {
 impl Consensus {
     /// Compares the clocks of all voters. A single node uses its own clock.
     pub async fn clocks(&self) -> ClockComparison {
-        let (status, view) = (self.status(), self.view());
+        let status = self.status();
         let own_ms = self.clock.wall_ms();
         let is_alone = status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
-        // Below `SAFETY_LEVEL`, the log cannot record a corrected time (see `clock_proposal`), so no voter is asked.
-        if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
+        if is_alone {
             return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
         }
         let others = status.voters.iter().filter(|voter| **voter != status.node);
@@ -57,12 +55,8 @@ impl Consensus {
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.
     ///
-    /// `begins` means that this leader was just elected. Below `SAFETY_LEVEL`, the older form of the proposal is used,
-    /// which has no field for a corrected time.
+    /// `begins` means that this leader was just elected.
     pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> Proposal {
-        if self.view().fleet.meta().feature_level < SAFETY_LEVEL {
-            return Proposal::NoteWallTime(NoteWallTime { begins });
-        }
         let wall_ms = self.clock.wall_ms().saturating_add_signed(correction_ms);
         Proposal::NoteClock(NoteClock { begins, wall_ms })
     }

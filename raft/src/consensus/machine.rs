@@ -82,7 +82,7 @@ fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
         return;
     };
     for op in &mut batch.ops {
-        if let SessionOp::Report { update, .. } | SessionOp::ClaimDescribed { first: update, .. } = op {
+        if let SessionOp::Report { update, .. } | SessionOp::Claim { first: Some(update), .. } = op {
             interner.intern_update(update);
         }
     }

@@ -7,7 +7,7 @@ use super::handle::Consensus;
 use super::propose::unexpected_response;
 use super::status::RaftStatus;
 use super::wire::{MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
+use crate::fleet::Fleet;
 use crate::ids::NodeId;
 use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
@@ -89,19 +89,16 @@ impl Consensus {
     pub(super) async fn remove_for_rejoin(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.leader != Some(status.node) {
-            return Err(ProposeError::NotLeader { hint: status.leader });
+            return Err(ProposeError::not_leader(status.leader));
         }
-        let level = self.view().fleet.meta().feature_level;
         can_commit_without(&status, &self.view().fleet, node)?;
         self.change_membership_as_leader(MemberStep::Remove(node)).await?;
-        // From this level on, the fleet records the confirmed index of each member. An index of 0 clears the record.
-        if level >= SAFETY_LEVEL {
-            let reset_progress =
-                Proposal::NoteProgress(NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() });
-            let outcome = self.propose_as_leader(reset_progress).await?;
-            if outcome != Outcome::Done {
-                return Err(ProposeError::Unavailable(outcome.to_string()));
-            }
+        // An index of 0 clears the confirmed index of the member.
+        let reset_progress =
+            Proposal::NoteProgress(NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() });
+        let outcome = self.propose_as_leader(reset_progress).await?;
+        if outcome != Outcome::Done {
+            return Err(ProposeError::Unavailable(outcome.to_string()));
         }
         tracing::warn!(peer.id = node.0, "a member lost log entries that it had confirmed; it rejoins as a learner");
         Ok(())

@@ -80,7 +80,7 @@ impl Consensus {
     pub async fn change_membership(&self, step: MemberStep) -> Result<(), ProposeError> {
         let status = self.status();
         match status.leader {
-            None => Err(ProposeError::NotLeader { hint: None }),
+            None => Err(ProposeError::not_leader(None)),
             Some(leader) if leader == status.node => self.change_membership_as_leader(step).await,
             Some(leader) => {
                 let response = self.call(leader, RaftRequest(Request::Member(step))).await?;
@@ -164,7 +164,7 @@ fn to_propose_result<T>(
     match result {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-            Err(ProposeError::NotLeader { hint: forward.leader_id.map(NodeId) })
+            Err(ProposeError::not_leader(forward.leader_id.map(NodeId)))
         }
         Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(ProposeError::OutcomeUnknown),
         Err(RaftError::APIError(error)) => Err(ProposeError::Unavailable(error.to_string())),

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::handle::Consensus;
 use super::status::RaftStatus;
+use crate::fleet::Fleet;
 use crate::fleet::limits::CONFIRMED_MAX;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
@@ -103,8 +103,7 @@ impl Consensus {
                 continue;
             }
             let is_alone = status.voters.len() + status.learners.len() < 2;
-            // Below `SAFETY_LEVEL`, the cluster does not support `NoteProgress` entries.
-            if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
+            if is_alone {
                 continue;
             }
             let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own_digest());

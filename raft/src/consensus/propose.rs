@@ -112,9 +112,7 @@ impl Consensus {
         };
         match result {
             Ok(Ok(response)) => Ok(response.0),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::NotConnected => {
-                Err(ProposeError::NotLeader { hint: None })
-            }
+            Ok(Err(error)) if error.kind() == io::ErrorKind::NotConnected => Err(ProposeError::not_leader(None)),
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
@@ -146,14 +144,7 @@ impl Consensus {
         if let Some(reason) = self.store.refusal() {
             return Err(ProposeError::Unavailable(reason));
         }
-        let level = self.view.load().fleet.meta().feature_level;
-        // Proposals of level 1 are always allowed, even before the cluster has a feature level.
-        if proposal.level() > level.max(1) {
-            return Err(ProposeError::Unavailable(format!(
-                "the cluster is at feature level {level} and this needs {}: update every node, then run `ampora cluster finalize-upgrade`",
-                proposal.level()
-            )));
-        }
+        self.view.load().fleet.check_level(&proposal).map_err(|error| ProposeError::Unavailable(error.to_string()))?;
         let entry = self.new_entry(origin, proposal);
         if entry_bytes(&entry) > ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES {
             // The log would reject the entry, and a rejected write is fatal for consensus.
@@ -194,7 +185,7 @@ impl Consensus {
             // Without a lease or during a transfer of leadership, this node may become the leader in a moment.
             let is_transient = forward.reason != ForwardReason::NotLeader && other_leader.is_none();
             if !is_transient || waited >= LEADER_LEASE_DEADLINE {
-                return Err(ProposeError::NotLeader { hint: other_leader.map(NodeId) });
+                return Err(ProposeError::not_leader(other_leader.map(NodeId)));
             }
             tokio::time::sleep(pause).await;
             waited += pause;

@@ -70,7 +70,7 @@ impl Consensus {
         match result {
             Ok(Ok((log_id, _))) => Ok(log_id.index()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(ProposeError::NotLeader { hint: forward.leader_id.map(NodeId) })
+                Err(ProposeError::not_leader(forward.leader_id.map(NodeId)))
             }
             Ok(Err(RaftError::APIError(error))) => Err(ProposeError::Unavailable(error.to_string())),
             Ok(Err(RaftError::Fatal(_))) => Err(ProposeError::Stopped),

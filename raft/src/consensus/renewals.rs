@@ -26,9 +26,6 @@ const GRACE_MS: u64 = 2_000;
 /// The maximum number of renewals waiting for an entry: several for each possible member.
 const PENDING_MAX: usize = 256;
 
-/// The lowest feature level that supports leases.
-const LEASES_LEVEL: u16 = 2;
-
 /// How long a renewal waits for its entry.
 const RENEW_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -103,7 +100,7 @@ impl Consensus {
     pub async fn renew(&self, epoch: Epoch) -> Result<bool, ProposeError> {
         let status = self.status();
         match status.leader {
-            None => Err(ProposeError::NotLeader { hint: None }),
+            None => Err(ProposeError::not_leader(None)),
             Some(leader) if leader == status.node => self.renewals.add(leader, epoch).await,
             Some(leader) => {
                 let request = RaftRequest(Request::Renew { epoch });
@@ -128,7 +125,7 @@ impl Consensus {
             let status = self.status();
             if status.leader != Some(status.node) {
                 started_term = None;
-                self.renewals.fail_all(&ProposeError::NotLeader { hint: status.leader });
+                self.renewals.fail_all(&ProposeError::not_leader(status.leader));
                 continue;
             }
             if started_term != Some(status.term) {
@@ -142,11 +139,10 @@ impl Consensus {
         }
     }
 
-    /// Returns `true` if the cluster has several nodes and supports leases. A single node's lease never expires,
-    /// because no other node could take over.
+    /// Returns `true` if the cluster has several nodes. A single node's lease never expires, because no other
+    /// node could take over.
     fn uses_leases(&self) -> bool {
-        let view = self.view.load();
-        view.fleet.nodes().nth(1).is_some() && view.fleet.meta().feature_level >= LEASES_LEVEL
+        self.view.load().fleet.nodes().nth(1).is_some()
     }
 
     /// Answers the waiting renewals. Proposes a tick for them if the cluster uses leases.

@@ -9,7 +9,6 @@ use openraft::{Instant, RaftMetrics};
 use super::handle::Consensus;
 use super::type_config::TypeConfig;
 use super::wire::{Progress, RaftRequest, RaftResponse, Request, Response};
-use crate::fleet::MEMBERS_LEVEL;
 use crate::ids::NodeId;
 
 /// The quorum counts as lost if a follower has not heard from the leader for this long, or if the leader has not heard
@@ -86,9 +85,6 @@ impl Consensus {
         if leader == status.node {
             return Some(self.local_progress());
         }
-        // A leader whose program supports less than `MEMBERS_LEVEL` cannot decode this request.
-        let view = self.view();
-        view.fleet.peer(leader).filter(|peer| peer.level >= MEMBERS_LEVEL)?;
         let response = self.network.call(leader, RaftRequest(Request::Progress), time_limit);
         match tokio::time::timeout(time_limit, response).await {
             Ok(Ok(RaftResponse(Response::Progress(progress)))) => progress,

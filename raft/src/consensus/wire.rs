@@ -123,24 +123,33 @@ pub struct Committed {
 /// Why a proposal has no outcome. Nodes exchange these errors, so variants are only appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ProposeError {
-    /// This node is not the leader. The proposal had no effect.
-    #[error("this node is not the leader")]
+    /// This node is not the leader and cannot reach one. The proposal had no effect.
+    #[error("{why}")]
     NotLeader {
         /// The leader, if known.
         hint: Option<NodeId>,
+        /// The reason why no leader accepts changes.
+        why: String,
     },
     /// Writes are currently not possible. The proposal had no effect.
     #[error("{0}")]
     Unavailable(String),
     /// Too many writes are queued. The proposal had no effect.
-    #[error("too many writes are queued")]
+    #[error("too many proposals are pending")]
     Overloaded,
     /// The proposal may have taken effect, or may still do so.
     #[error("the outcome is not known")]
     OutcomeUnknown,
     /// The log has stopped. The proposal had no effect.
-    #[error("the log has stopped")]
+    #[error("the node is stopping")]
     Stopped,
+}
+
+impl ProposeError {
+    /// Returns [`Self::NotLeader`] for a caller that knows no more than who leads.
+    pub fn not_leader(hint: Option<NodeId>) -> Self {
+        Self::NotLeader { hint, why: "this node is not the leader".to_owned() }
+    }
 }
 
 /// One change of membership. Variants are only appended.

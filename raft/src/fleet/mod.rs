@@ -26,6 +26,7 @@ mod digest;
 pub(crate) mod dispatches;
 pub(crate) mod groups;
 pub(crate) mod leases;
+mod levels;
 pub mod limits;
 mod load;
 mod read;
@@ -41,13 +42,13 @@ use std::sync::Arc;
 pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use agents::search::{Search, SearchStep};
 pub use backups::restore::{RESTORE_OFFSET, Restore};
-pub use cluster::initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version};
 pub(crate) use context::Context;
 pub use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
 pub use groups::variables::check_variables_size;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
+pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
 pub use load::LoadError;
 pub use retention::{is_bare, is_past_retention};
 pub use rollouts::failure_threshold::GateReading;
@@ -184,4 +185,4 @@ fn first<K: Ord + Clone>(index: &Index<K>) -> Option<K> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

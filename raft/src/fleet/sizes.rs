@@ -65,12 +65,11 @@ pub fn label_bytes(key: &str, value: &str) -> usize {
 /// [`super::limits::ENTRY_BYTES_MAX`].
 pub fn op_bytes(op: &SessionOp) -> usize {
     match op {
-        SessionOp::Claim { .. } => 1 + UID + 1 + NUMBER + 1,
+        SessionOp::Claim { first, .. } => 1 + UID + 1 + NUMBER + 2 + first.as_deref().map_or(0, update_bytes),
         SessionOp::Release { .. } => 1 + UID + NUMBER + 1 + 1 + NUMBER,
         SessionOp::Report { update, .. } => 1 + UID + update_bytes(update),
         SessionOp::Rename { .. } => 1 + 2 * UID,
         SessionOp::Enroll { token, .. } => 1 + UID + text_bytes(token) + 1 + NUMBER,
-        SessionOp::ClaimDescribed { first, .. } => 1 + UID + 1 + NUMBER + 1 + update_bytes(first),
     }
 }
 

@@ -58,7 +58,7 @@ pub enum Target {
     Agent(InstanceUid),
     /// All agents that match when the expansion reaches them. The expansion proceeds in uid order.
     Selector(Selector),
-    /// Agents whose deliveries are held until they are released. Requires [`crate::fleet::SAFETY_LEVEL`].
+    /// Agents whose deliveries are held until they are released.
     Bulk(Box<Bulk>),
 }
 

@@ -28,7 +28,7 @@ impl MemberRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberNote {
     /// An operator demoted the node. It does not vote until an operator promotes it.
-    Held,
+    Demoted,
     /// The node was removed.
     ///
     /// With this record, the cluster can notify a node that was offline during its removal. The number of such records

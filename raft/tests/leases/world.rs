@@ -270,7 +270,7 @@ impl World {
 
     fn propose_batch(&mut self, from: usize, epoch: Epoch, ops: Vec<SessionOp>) {
         let uids = ops.iter().filter_map(|op| match op {
-            SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => Some(uid.as_u64_pair().1),
+            SessionOp::Claim { uid, .. } => Some(uid.as_u64_pair().1),
             SessionOp::Release { .. }
             | SessionOp::Report { .. }
             | SessionOp::Rename { .. }

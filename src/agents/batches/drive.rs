@@ -181,7 +181,7 @@ fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcom
     let session = |uid| view.fleet.agent_record(uid).and_then(|record| record.session);
     let is_ours = |recorded: &Session| recorded.node == server.proposer.node && recorded.epoch == epoch;
     let uid = match op {
-        SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
+        SessionOp::Claim { uid, .. } => *uid,
         // The caller checks the fleet again on the agent's next message.
         SessionOp::Enroll { .. } => return OpOutcome::NotOwner,
         SessionOp::Report { uid, .. } => {

@@ -132,12 +132,7 @@ impl Batcher {
         (transport, first_report): (Transport, Option<Box<AgentUpdate>>),
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        let op = match first_report {
-            Some(first_report) => {
-                SessionOp::ClaimDescribed { uid, expect: expected_fence, transport, first: first_report }
-            }
-            None => SessionOp::Claim { uid, expect: expected_fence, transport },
-        };
+        let op = SessionOp::Claim { uid, expect: expected_fence, transport, first: first_report };
         let mut queue = self.queue.lock();
         queue.reports.hold(uid);
         queue.session_ops.push_back(QueuedOp { op, outcome_sender: Some(sender) });
@@ -369,10 +364,7 @@ fn record_lag(due_ms: Option<u64>, now_ms: u64) {
 
 fn rows_of(op: &SessionOp) -> usize {
     match op {
-        SessionOp::Claim { .. }
-        | SessionOp::ClaimDescribed { .. }
-        | SessionOp::Release { .. }
-        | SessionOp::Report { .. } => 1,
+        SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
         SessionOp::Enroll { .. } => 2,
         SessionOp::Rename { .. } => ROWS_PER_OP_MAX,
     }

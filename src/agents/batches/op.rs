@@ -25,7 +25,6 @@ impl QueuedOp {
         match self.op {
             SessionOp::Report { uid, .. } => Some(uid),
             SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
             | SessionOp::Release { .. }
             | SessionOp::Rename { .. }
             | SessionOp::Enroll { .. } => None,
@@ -36,10 +35,7 @@ impl QueuedOp {
         match self.op {
             SessionOp::Enroll { uid, .. } => Some(RequestKey::Enroll(uid)),
             SessionOp::Rename { from, .. } => Some(RequestKey::Rename(from)),
-            SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
-            | SessionOp::Release { .. }
-            | SessionOp::Report { .. } => None,
+            SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => None,
         }
     }
 
@@ -47,10 +43,7 @@ impl QueuedOp {
     /// session has ended.
     pub(super) fn survives_epoch(&self) -> bool {
         match self.op {
-            SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
-            | SessionOp::Rename { .. }
-            | SessionOp::Enroll { .. } => true,
+            SessionOp::Claim { .. } | SessionOp::Rename { .. } | SessionOp::Enroll { .. } => true,
             SessionOp::Release { .. } | SessionOp::Report { .. } => false,
         }
     }

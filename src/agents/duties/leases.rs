@@ -9,7 +9,6 @@ use std::time::Duration;
 use ampora_base::telemetry::names;
 use ampora_cluster::origin;
 use ampora_raft::consensus::{Committed, ProposeError};
-use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{Outcome, Rejection};
@@ -24,9 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a failed attempt to acquire a lease.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-/// The feature level that introduced leases.
-const LEASES_LEVEL: u16 = 2;
 
 /// The lease for scheduled backups.
 pub const BACKUP: &str = "backup";
@@ -46,8 +42,7 @@ pub const HISTORY_RETENTION: &str = "history-retention";
 pub struct LeaseGuard {
     server: Arc<AgentServer>,
     name: &'static str,
-    /// `None` if the cluster's feature level predates leases. Such a cluster has only one node.
-    fence: Option<Fence>,
+    fence: Fence,
     epoch: Epoch,
     /// Cancelled when the fleet rejects a proposal because the lease is stale.
     revoked: CancellationToken,
@@ -59,8 +54,8 @@ impl LeaseGuard {
         &self.server
     }
 
-    /// Returns the fence, or `None` if the cluster's feature level predates leases.
-    pub fn fence(&self) -> Option<Fence> {
+    /// Returns the fence of the lease.
+    pub fn fence(&self) -> Fence {
         self.fence
     }
 
@@ -69,19 +64,16 @@ impl LeaseGuard {
         postgres::lease::LeaseFence {
             lineage: self.server.consensus.view().fleet.meta().lineage,
             name: self.name,
-            // A fleet without leases has only one node.
-            fence: self.fence.map_or(0, |fence| fence.0),
+            fence: self.fence.0,
         }
     }
 
     /// Returns whether this node may still act under the lease.
     pub fn is_held(&self) -> bool {
-        // A guard without a fence becomes invalid as soon as the fleet supports leases.
-        let is_valid = self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
-            return is_valid && !self.revoked.is_cancelled();
+            return !self.revoked.is_cancelled();
         }
-        is_valid && !self.revoked.is_cancelled() && self.server.liveness.epoch() == self.epoch && self.server.may_act()
+        !self.revoked.is_cancelled() && self.server.liveness.epoch() == self.epoch && self.server.may_act()
     }
 
     /// Submits a proposal fenced by the lease.
@@ -92,10 +84,7 @@ impl LeaseGuard {
         if !self.is_held() {
             return Err(ProposeError::Unavailable(format!("the lease {} is not held at the moment", self.name)));
         }
-        let proposal = match self.fence {
-            Some(fence) => proposal.under_lease(self.name.into(), fence),
-            None => proposal,
-        };
+        let proposal = proposal.under_lease(self.name.into(), self.fence);
         let origin = origin::of_node(self.server.proposer.node);
         let committed = self.server.consensus.propose(origin, proposal).await?;
         if matches!(committed.outcome, Outcome::Rejected(Rejection::StaleLease(_))) {
@@ -112,11 +101,7 @@ impl LeaseGuard {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.revoked.cancelled() => return,
             }
-            let view = self.server.consensus.view();
-            let is_ours = match self.fence {
-                Some(fence) => view.fleet.holds(self.name, fence),
-                None => !supports_leases(&view.fleet),
-            };
+            let is_ours = self.server.consensus.view().fleet.holds(self.name, self.fence);
             if !is_ours || self.server.liveness.epoch() != self.epoch {
                 return;
             }
@@ -163,17 +148,11 @@ pub async fn hold<F>(
 
 /// Waits until this node has acquired the lease.
 async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Duration) -> LeaseGuard {
-    let new_guard =
-        |fence, epoch| LeaseGuard { server: server.clone(), name, fence, epoch, revoked: CancellationToken::new() };
     loop {
         let epoch = server.liveness.epoch();
         if !server.may_act() || !is_available(server, name, epoch) {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
-        }
-        if !supports_leases(&server.consensus.view().fleet) {
-            count_acquisition(name);
-            return new_guard(None, epoch);
         }
         let proposal = Proposal::AcquireLease(AcquireLease {
             name: name.into(),
@@ -186,7 +165,13 @@ async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Dura
             Ok(committed) => {
                 if let Outcome::Lease { fence } = committed.outcome {
                     count_acquisition(name);
-                    return new_guard(Some(fence), epoch);
+                    return LeaseGuard {
+                        server: server.clone(),
+                        name,
+                        fence,
+                        epoch,
+                        revoked: CancellationToken::new(),
+                    };
                 }
                 if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     server.liveness.recheck(epoch);
@@ -197,10 +182,6 @@ async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Dura
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-}
-
-fn supports_leases(fleet: &Fleet) -> bool {
-    fleet.meta().feature_level >= LEASES_LEVEL
 }
 
 /// Returns whether the lease appears to be available to this node.

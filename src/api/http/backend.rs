@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ampora_cluster::peer::Reading;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
-pub use ampora_raft::consensus::{Committed, MemberStep, Progress, RaftStatus, View};
+pub use ampora_raft::consensus::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole, Transport};
@@ -192,34 +192,6 @@ pub enum ClusterError {
     /// An internal error on this node.
     #[error("{0}")]
     Failed(String),
-}
-
-/// The reason why a proposal returned no outcome.
-///
-/// Unlike the `ProposeError` of `ampora_raft`, this type also explains why there is no leader. The explanation cannot
-/// be added to that type, because its encoding must not change.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// This node is not the leader and cannot reach one. Nothing changed.
-    #[error("{why}")]
-    NotLeader {
-        /// The last known leader.
-        hint: Option<NodeId>,
-        /// The reason why no leader accepts changes.
-        why: String,
-    },
-    /// Too many proposals or unflushed rows are pending. Nothing changed.
-    #[error("too many proposals are pending")]
-    Overloaded,
-    /// The proposal timed out after it was submitted. It may have taken effect.
-    #[error("the outcome is not known")]
-    OutcomeUnknown,
-    /// The node is stopping; nothing happened.
-    #[error("the node is stopping")]
-    Stopped,
-    /// There is no quorum, or the node refuses writes; nothing happened.
-    #[error("{0}")]
-    Unavailable(String),
 }
 
 /// A reference to a body that an agent reported.

@@ -12,7 +12,7 @@ use crate::http::problem::{Code, Problem};
 impl From<Rejection> for Problem {
     fn from(rejection: Rejection) -> Problem {
         let code = match &rejection {
-            Rejection::AlreadyFounded
+            Rejection::AlreadyInitialized
             | Rejection::Fenced(_)
             | Rejection::Gap { .. }
             | Rejection::CursorMoved

@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
-use ampora_raft::proposal::{Proposal, SetFeatureLevel};
 use ampora_raft::records::{AgentUpdate, ConfigStatus, Health};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position};
@@ -21,7 +19,6 @@ const SECRET: &str = "S3CRETx9";
 /// Creates a test API and an agent whose text fields all contain the secret.
 async fn app() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     let error = format!("refused: password={SECRET}");
     let labels = [("env", "prod"), ("db.password", SECRET), ("source", &*format!("http://u:{SECRET}@h/"))];
     let uid = app.add_agent(1, &labels);

@@ -315,7 +315,7 @@ async fn cluster_endpoint_lists_the_nodes() {
     assert_eq!(node["name"], "node-one");
     assert_eq!(node["role"], "voter");
     assert_eq!(node["live"], true);
-    assert_eq!(node["version"], "0.1.0");
+    assert_eq!(node["version"], "1.2.3");
     assert_eq!(node["sessions"], 1);
     assert_eq!(node["opamp_address"], "127.0.0.1:4320");
     assert_eq!(node["admin_address"], "127.0.0.1:4321");

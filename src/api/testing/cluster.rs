@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::proposal::{Origin, Proposal, PutPeer, RegisterNode, SetFeatureLevel};
+use ampora_raft::proposal::{Origin, Proposal, PutPeer, RegisterNode};
 use ampora_raft::records::{MemberRole, Peer};
 
 use super::{MemoryBackend, TestApp};
@@ -97,20 +97,18 @@ impl TestApp {
         self.memory.state.lock().presence.remove(&uid);
     }
 
-    /// Raises the feature level and creates live members: nodes 1 to `voters` are voters, and the rest are learners.
-    pub(crate) fn add_members(&self, voters: u64, learners: u64) {
-        let level = FEATURE_LEVEL;
-        self.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
-        self.add_members_before_upgrade(voters, learners);
+    /// Lets a member announce that it runs the next version, which supports one more feature level.
+    pub(crate) fn upgrade_node(&self, id: u64) {
+        self.apply(Proposal::PutPeer(PutPeer { peer: Peer { level: FEATURE_LEVEL + 1, ..peer(id) } }));
     }
 
-    /// Creates members without raising the feature level.
-    pub(crate) fn add_members_before_upgrade(&self, voters: u64, learners: u64) {
+    /// Creates live members: nodes 1 to `voters` are voters, and the rest are learners.
+    pub(crate) fn add_members(&self, voters: u64, learners: u64) {
         for id in 2..=voters + learners {
             self.apply(Proposal::RegisterNode(RegisterNode {
                 node: NodeId(id),
                 name: format!("node-{id}").into(),
-                version: Arc::from("0.1.0"),
+                version: Arc::from("1.2.3"),
                 opamp_address: Arc::from(""),
                 admin_address: Arc::from(""),
             }));

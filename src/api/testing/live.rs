@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{NoteSilence, Proposal, SetFeatureLevel, SilenceNote};
+use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::{AgentUpdate, Health, Silence};
 use http::Method;
 use serde_json::Value;
@@ -21,13 +20,6 @@ pub(crate) fn encoded(text: &str) -> String {
 }
 
 impl TestApp {
-    /// Returns a node at the newest feature level.
-    pub(crate) fn upgraded(settings: Settings) -> Self {
-        let app = Self::with(settings);
-        app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
-        app
-    }
-
     /// Returns a node that has its own agent index and event stream. Several nodes may share the backend.
     pub(crate) fn with_backend(memory: &Arc<super::MemoryBackend>, settings: Settings) -> Self {
         let journal = Arc::default();

@@ -25,7 +25,8 @@ pub enum DropReason {
     /// The stored event is corrupt.
     Damaged,
     /// Postgres lost the event because it was restored to an earlier state.
-    SetBack,
+    #[strum(serialize = "set_back")]
+    DatabaseRestored,
     /// Retention removed a record, such as an audit record, from the fleet before it was exported to Postgres.
     Overdue,
 }

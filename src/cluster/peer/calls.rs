@@ -39,8 +39,6 @@ pub enum PeerCall {
     /// Requests the node's identity; answered by [`PeerAnswer::Hello`]. Non-members with a join token may also make
     /// this call.
     Hello(Hello),
-    /// The join request of older versions, which is always refused.
-    Redeem(LegacyJoinRequest),
     /// Forwards an agent's HTTP poll to the node that owns the agent's session; answered by [`PeerAnswer::Exchanged`].
     Exchange(ForwardedPoll),
     /// Requests the last-seen times of up to 1000 agents; answered by [`PeerAnswer::LastSeen`].
@@ -54,7 +52,7 @@ pub enum PeerCall {
     History(Query),
     /// Announces the caller's `host:port`; answered by [`PeerAnswer::Members`].
     AnnounceAddress(Arc<str>),
-    /// Requests the node's resource usage; answered by [`PeerAnswer::Usage`]. Requires feature level 5.
+    /// Requests the node's resource usage; answered by [`PeerAnswer::Usage`].
     Usage,
 }
 
@@ -103,9 +101,6 @@ pub enum CallRefusal {
     /// The caller did not authenticate with a join token.
     #[error("this call requires a join token")]
     NoToken,
-    /// The caller used the obsolete join request.
-    #[error("the peer does not let nodes of this version join; use the version of the cluster")]
-    Obsolete,
     /// The joining node failed to prove that it holds its private key.
     #[error("the joining node has not proven that it holds its key")]
     Unproven,
@@ -150,35 +145,6 @@ pub struct RemovalNotice {
     pub cluster_id: u128,
     /// The ID that the node had in that cluster.
     pub node: NodeId,
-}
-
-/// The obsolete predecessor of [`JoinRequest`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LegacyJoinRequest {
-    /// The secret of the join token.
-    pub secret: [u8; 32],
-    /// The `host:port` of the node's peer listener.
-    pub peer_address: Arc<str>,
-    /// The display name.
-    pub name: Arc<str>,
-    /// The software version.
-    pub version: Arc<str>,
-    /// The highest supported feature level.
-    pub level: u16,
-    /// The configured node ID, if any.
-    pub wanted: Option<NodeId>,
-}
-
-impl std::fmt::Debug for LegacyJoinRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LegacyJoinRequest")
-            .field("peer_address", &self.peer_address)
-            .field("name", &self.name)
-            .field("version", &self.version)
-            .field("level", &self.level)
-            .field("wanted", &self.wanted)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The result of a join request.
@@ -262,14 +228,14 @@ impl PeerCall {
                 [&join.peer_address, &join.name, &join.version].into_iter().all(|text| is_text_within_limit(text))
             }
             Self::AnnounceAddress(address) => is_text_within_limit(address),
-            Self::Raft(_) | Self::Redeem(_) | Self::Body(_) | Self::Usage => true,
+            Self::Raft(_) | Self::Body(_) | Self::Usage => true,
         }
     }
 
     /// Returns whether a non-member may make this call.
     pub(super) fn allows_non_members(&self) -> bool {
         match self {
-            Self::Hello(_) | Self::Redeem(_) | Self::Join(_) => true,
+            Self::Hello(_) | Self::Join(_) => true,
             Self::Raft(_)
             | Self::Exchange(_)
             | Self::LastSeen(_)

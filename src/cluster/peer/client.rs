@@ -161,7 +161,7 @@ impl Peers {
     /// Queries the node's local history of an agent.
     ///
     /// # Errors
-    /// Fails like [`Peers::request`], or if the node refuses, as older versions do.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn history(&self, node: NodeId, query: Query, time_limit: Duration) -> io::Result<PartialPage> {
         let answer = self.request(node, &PeerCall::History(query), time_limit).await?;
         if let PeerAnswer::History(page) = answer {
@@ -181,7 +181,7 @@ impl Peers {
     /// Announces this node's address. Returns the addresses that have been announced to `node`.
     ///
     /// # Errors
-    /// Fails like [`Peers::request`], or if the node refuses, as older versions do.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn announce_address(
         &self,
         node: NodeId,
@@ -242,7 +242,6 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         },
         PeerCall::Body(_) | PeerCall::History(_) => Lane::Bulk,
         PeerCall::Hello(_)
-        | PeerCall::Redeem(_)
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
@@ -253,7 +252,6 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
             Lane::Bulk
         }
         PeerCall::Hello(_)
-        | PeerCall::Redeem(_)
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)

@@ -286,7 +286,6 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(handler.hello(caller, hello).await),
         (PeerIdentity::TokenHolder(token), PeerCall::Join(join)) => handle_join(context, token, join).await,
         (PeerIdentity::Member(_), PeerCall::Join(_)) => PeerAnswer::Refused(CallRefusal::NoToken),
-        (_, PeerCall::Redeem(_)) => PeerAnswer::Refused(CallRefusal::Obsolete),
         (PeerIdentity::TokenHolder(_), _) => PeerAnswer::Refused(CallRefusal::NotAMember),
         (PeerIdentity::Member(from), PeerCall::Raft(request)) => PeerAnswer::Raft(handler.raft(from, request).await),
         (PeerIdentity::Member(from), PeerCall::AnnounceAddress(address)) => {

@@ -25,8 +25,8 @@ use super::calls::RemovalNotice;
 use super::key::{KeyHash, NodeKey, public_key_hash};
 use super::region::RegionHandler;
 
-/// The ALPN protocol name. An incompatible framing needs a new name.
-const PROTOCOL: &[u8] = b"ampora-peer/1";
+/// The ALPN protocol name. An incompatible framing or encoding needs a new name.
+const PROTOCOL: &[u8] = b"ampora-peer/2";
 /// The ALPN protocol name for HTTP/2 between clusters.
 pub(super) const REGION_PROTOCOL: &[u8] = b"ampora-region/1";
 

@@ -76,14 +76,9 @@ fn every_truncation_and_changed_character_is_detected() {
 #[test]
 fn other_format_versions_are_reported() {
     let mut bytes = payload(&token());
-    for (version, expected) in [
-        (0, JoinTokenError::Older),
-        (1, JoinTokenError::Older),
-        (3, JoinTokenError::Newer(3)),
-        (255, JoinTokenError::Newer(255)),
-    ] {
+    for version in [0, 1, 3, 255] {
         bytes[0] = version;
-        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(expected));
+        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(JoinTokenError::OtherFormat(version)));
     }
 }
 

@@ -161,7 +161,7 @@ async fn export_flushed(
         history_metrics::count_written(exported);
         if lost_events > 0 {
             tracing::warn!(events = lost_events, "Postgres lost events that are no longer in the spool");
-            DropReason::SetBack.count(lost_events);
+            DropReason::DatabaseRestored.count(lost_events);
         }
         if exported > 0 {
             checks.last_response_ms = Some(context.clock.boot_ms());

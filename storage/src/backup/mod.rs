@@ -29,11 +29,13 @@ pub use read::Reader;
 use serde::{Deserialize, Serialize};
 pub use write::Writer;
 
+use crate::format::WAY_ACROSS;
+
 /// The first bytes of a backup. The control characters detect a transfer that converted line endings.
 const MAGIC: [u8; 16] = *b"ampora backup\r\n\x1a";
 
-/// Format version that this program writes. Backups with a newer version are rejected.
-pub const FORMAT: u32 = 1;
+/// Format version that this program reads and writes.
+pub const FORMAT: u32 = 2;
 
 /// Maximum total size of the rows in one chunk. A larger row gets a chunk of its own.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -135,6 +137,9 @@ pub enum BackupError {
     /// The file does not start like a backup.
     #[error("it is not a backup of ampora")]
     NotABackup,
+    /// The backup has the format from before the first feature level.
+    #[error("it has an older format that this program cannot read: {WAY_ACROSS}")]
+    RetiredFormat,
     /// The backup has a newer format.
     #[error("it has backup format {found}, this program reads up to {FORMAT}: use a newer ampora")]
     NewerFormat {

@@ -30,7 +30,7 @@ impl<R: Read> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// Fails if the input is not a backup, has a newer format, is damaged or cannot be read.
+    /// Fails if the input is not a backup, has another format, is damaged or cannot be read.
     pub fn open(input: R) -> Result<Self, BackupError> {
         let mut input = Input { inner: input, offset: 0, sha: Sha256::new() };
         let magic = input.read_up_to(MAGIC.len())?;
@@ -45,7 +45,10 @@ impl<R: Read> Reader<R> {
         input.sha.update(&magic);
         input.sha.update(&format);
         let format = format.try_into().map_or(u32::MAX, u32::from_be_bytes);
-        if format != FORMAT {
+        if format < FORMAT {
+            return Err(BackupError::RetiredFormat);
+        }
+        if format > FORMAT {
             return Err(BackupError::NewerFormat { found: format });
         }
         let (tag, offset, envelope) = input.read_chunk()?;

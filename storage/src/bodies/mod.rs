@@ -81,8 +81,6 @@ impl Bodies {
     /// # Errors
     /// Fails if the disk fails.
     pub fn remove(&self, hash: BodyHash) -> io::Result<()> {
-        // A packed body may also exist as a file, because Ampora 0.2.0 stored every body as a file. The caller only
-        // added the packed copy, and older records may still need the file, so the file is not removed.
         if self.packs.lock().remove(hash)? {
             return Ok(());
         }

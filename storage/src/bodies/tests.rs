@@ -132,18 +132,6 @@ fn a_crash_loses_only_the_bodies_after_the_end_of_a_truncated_file() {
 }
 
 #[test]
-fn a_small_file_of_an_earlier_release_is_read_and_left_to_the_sweep() {
-    let (_dir, bodies) = open();
-    let hash = Bodies::hash(b"fine");
-    bodies.files.put(hash, b"fine").unwrap();
-    store(&bodies, b"fine");
-    bodies.remove(hash).unwrap();
-    assert!(has(&bodies, hash));
-    sweep(&bodies, u64::MAX, |_| false);
-    assert!(!has(&bodies, hash));
-}
-
-#[test]
 fn a_sweep_keeps_referenced_files_within_the_size_limit() {
     let (_dir, bodies) = open();
     let hashes: Vec<_> = (0..4).map(|number| put(&bodies, number, LARGE)).collect();

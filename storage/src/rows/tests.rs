@@ -91,6 +91,7 @@ fn many_large_rows_are_written_in_several_batches() {
                 hash,
                 files: (0..250).map(file).collect(),
                 comment: "".into(),
+                after: None,
             }));
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }

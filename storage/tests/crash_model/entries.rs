@@ -97,6 +97,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             hash: hash(n),
             files: Vec::new(),
             comment: "".into(),
+            after: None,
         }),
         4 => Proposal::PutGroup(PutGroup {
             name: format!("g{}", n % 5).into(),
@@ -105,6 +106,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             priority: i32::try_from(n).ok(),
             assign: Assign::Version { configuration: "c0".into(), version: None },
             pace: None,
+            rendered: None,
         }),
         5 => Proposal::CreateDispatch(CreateDispatch {
             action: Action::CustomMessage {
@@ -117,7 +119,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             expires_in_ms: 60_000,
         }),
         _ => {
-            let claim = |n| SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::Http };
+            let claim = |n| SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::Http, first: None };
             Proposal::NodeBatch(NodeBatch {
                 node,
                 epoch: registered.epoch,

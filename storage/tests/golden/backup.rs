@@ -14,15 +14,8 @@ const FILE: &str = "backup.txt";
 
 #[test]
 fn the_backup_format_is_unchanged() {
-    assert_eq!(FEATURE_LEVEL, 5, "add a sample of the new level");
-    let names = ["whole", "level_2", "level_3", "level_4", "level_5"];
-    for (name, level) in names.into_iter().zip(1..) {
-        check_backup(name, level);
-    }
-    check_coverage(FILE, &names, &names.map(str::to_owned));
-}
-
-fn check_backup(name: &str, feature_level: u16) {
+    assert_eq!(FEATURE_LEVEL, 1, "add a sample of the new level");
+    let name = "level_1";
     let header = Header {
         id: "5eb1".to_owned(),
         lineage: 7,
@@ -30,38 +23,31 @@ fn check_backup(name: &str, feature_level: u16) {
         fleet_time_ms: 70_000,
         created_ms: 1_700_000_000_000,
         node: NodeId(1),
-        version: "0.1.0".to_owned(),
-        feature_level,
+        version: "1.2.3".to_owned(),
+        feature_level: 1,
     };
     let meta = FleetMeta { lineage: 7, ..FleetMeta::default() };
     let part = RowKey::BodyPart(proposals::hash(3), 1);
     let mut rows = vec![(RowKey::Meta, Row::Meta(Arc::new(meta))), (part, Row::BodyPart(vec![1, 2, 3].into()))];
-    if feature_level > 1 {
-        let peer = proposals::cluster::peer(2);
-        rows.push((RowKey::Peer(peer.id), Row::Peer(Arc::new(peer))));
-    }
-    if feature_level > 2 {
-        let held = Row::MemberNote(Arc::new(MemberNote::Held));
-        rows.push((RowKey::MemberNote(NodeId(2)), held));
-    }
-    if feature_level > 3 {
-        let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
-        rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
-    }
-    if feature_level > 4 {
-        let mut agent = super::rows::agents().remove(0);
-        agent.health = Some(Health { healthy: false, precedes_offer: true, ..proposals::health() });
-        rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
-    }
+    let peer = proposals::cluster::peer(2);
+    rows.push((RowKey::Peer(peer.id), Row::Peer(Arc::new(peer))));
+    let demoted = Row::MemberNote(Arc::new(MemberNote::Demoted));
+    rows.push((RowKey::MemberNote(NodeId(2)), demoted));
+    let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
+    rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
+    let mut agent = super::rows::agents().remove(0);
+    agent.health = Some(Health { healthy: false, precedes_offer: true, ..proposals::health() });
+    rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     let (mut writer, mut bytes) = Writer::begin(&header).unwrap();
     for (key, row) in &rows {
         assert_eq!(writer.row(key, row).unwrap(), None);
     }
     bytes.extend(writer.end().unwrap());
     check_bytes(FILE, name, &bytes);
+    check_coverage(FILE, &[name], &[name.to_owned()]);
 
     let golden = hex::decode(&golden_samples(FILE)[name]).unwrap();
-    let mut reader = Reader::open(golden.as_slice()).expect("an old backup can be read");
+    let mut reader = Reader::open(golden.as_slice()).unwrap();
     assert_eq!(*reader.header(), header);
     assert_eq!(reader.next_rows().expect("readable"), Some(rows));
     assert_eq!(reader.next_rows().expect("readable"), None);

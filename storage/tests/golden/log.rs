@@ -36,7 +36,7 @@ fn kind_name(kind: EnvelopeKind) -> &'static str {
         EnvelopeKind::Row => "row",
         // these have a test file of their own
         EnvelopeKind::BackupHead | EnvelopeKind::BackupRows | EnvelopeKind::BackupEnd => "backup",
-        EnvelopeKind::HistoryStream | EnvelopeKind::SpooledEvent | EnvelopeKind::SpoolMarks => "history",
+        EnvelopeKind::SpoolMarks => "history",
         // peer messages are not stored
         EnvelopeKind::PeerCall | EnvelopeKind::PeerAnswer => "peer",
     }
@@ -101,11 +101,11 @@ fn the_log_format_is_unchanged() {
         names.push(name);
     }
     check_coverage(FILE, &KINDS, &names);
+    check_recorded_store();
 }
 
-/// Opens a store that an earlier release wrote and reads its state.
-#[test]
-fn an_old_store_can_be_opened() {
+/// Opens a store that consists of the recorded bytes, and reads its state.
+fn check_recorded_store() {
     let kv = CrashKv::default();
     let samples = super::golden_samples(FILE);
     let mut ops = Vec::new();

@@ -1,9 +1,9 @@
 //! Golden tests of the storage format. Every later release must be able to decode what an earlier release wrote, and
 //! must encode the same values to the same bytes.
 //!
-//! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. Lines
-//! are never changed or removed. A new kind of stored value needs a sample in these tests and a line in a file. To add
-//! missing lines, run the tests once with `AMPORA_WRITE_GOLDEN=1`, which never changes existing lines.
+//! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. A new
+//! kind of stored value needs a sample in these tests. `AMPORA_REWRITE=1 cargo test -p ampora-storage --test golden`
+//! records the lines again. A line that has been released must never change. Each file belongs to one test.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod backup;
@@ -19,7 +19,6 @@ mod variables;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::io::Write;
 use std::path::PathBuf;
 
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
@@ -38,17 +37,21 @@ fn golden_samples(file: &str) -> BTreeMap<String, String> {
     lines.map(|(name, hex)| (name.to_owned(), hex.to_owned())).collect()
 }
 
+/// Changes the lines of a golden file if `AMPORA_REWRITE` is set.
+fn rewrite(file: &str, change: impl FnOnce(&mut BTreeMap<String, String>)) {
+    if std::env::var_os("AMPORA_REWRITE").is_some() {
+        let mut samples = golden_samples(file);
+        change(&mut samples);
+        let text: String = samples.iter().map(|(name, hex)| format!("{name} {hex}\n")).collect();
+        std::fs::write(path(file), text).unwrap();
+    }
+}
+
 /// Checks that `bytes` equal the bytes that the golden file records for the sample `name`.
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     let hex = hex::encode(bytes);
-    match golden_samples(file).get(name) {
-        Some(golden) => assert_eq!(*golden, hex, "{name} of {file} is encoded differently than before"),
-        None if std::env::var_os("AMPORA_WRITE_GOLDEN").is_some() => {
-            let mut out = std::fs::OpenOptions::new().create(true).append(true).open(path(file)).unwrap();
-            writeln!(out, "{name} {hex}").unwrap();
-        }
-        None => panic!("{file} has no line {name}: see the documentation of this test"),
-    }
+    rewrite(file, |samples| drop(samples.insert(name.to_owned(), hex.clone())));
+    assert_eq!(golden_samples(file).get(name), Some(&hex), "{name} is not encoded as {file} records");
 }
 
 /// Checks that `value` encodes to the bytes that the golden file records for `name`, and that those bytes decode to
@@ -70,6 +73,7 @@ fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
     for kind in kinds {
         assert!(samples.iter().any(|name| name.split('.').next() == Some(kind)), "{kind} has no sample in {file}");
     }
+    rewrite(file, |lines| lines.retain(|name, _| samples.contains(name)));
     for name in golden_samples(file).keys() {
         assert!(samples.contains(name), "{file} has a line {name}, but no sample has that name");
     }

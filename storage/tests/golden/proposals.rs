@@ -18,135 +18,6 @@ use super::{check_coverage, check_round_trip};
 
 const FILE: &str = "proposals.txt";
 
-/// The names of all kinds. A new kind fails to compile in [`kind`]; add its name both there and here.
-const KINDS: &[&str] = &[
-    "found",
-    "register_node",
-    "node_batch",
-    "stage_body",
-    "create_version",
-    "put_group",
-    "delete_group",
-    "create_dispatch",
-    "expand_dispatch",
-    "move_dispatch",
-    "mark_deliveries",
-    "cancel_dispatch",
-    "expire_deliveries",
-    "put_token",
-    "asked",
-    "note_wall_time",
-    "trim_audit",
-    "note_read",
-    "set_labels",
-    "forget_agent",
-    "retention",
-    "create_version_after",
-    "move_rollout",
-    "forget_failures",
-    "lift_quarantine",
-    "revert_group",
-    "put_rollout_rules",
-    "create_token",
-    "delete_token",
-    "create_enrollment_token",
-    "delete_enrollment_token",
-    "sweep_tokens",
-    "note_snapshot",
-    "leader_start",
-    "tick",
-    "drain_node",
-    "leave_node",
-    "acquire_lease",
-    "release_lease",
-    "under_lease",
-    "put_peer",
-    "create_join_token",
-    "redeem_join_token",
-    "remove_node",
-    "set_feature_level",
-    "set_member_role",
-    "transfer_leader",
-    "note_progress",
-    "note_clock",
-    "note_version_read",
-    "delete_join_token",
-    "change_browser_sessions",
-    "note_backup",
-    "note_rollouts",
-    "note_silence",
-    "steer_rollout",
-    "delete_configuration",
-    "put_rendered_group",
-    "start_rollout",
-    "change_region",
-];
-
-fn kind(proposal: &Proposal) -> &'static str {
-    match proposal {
-        Proposal::Initialize(_) => "found",
-        Proposal::RegisterNode(_) => "register_node",
-        Proposal::NodeBatch(_) => "node_batch",
-        Proposal::StageBody(_) => "stage_body",
-        Proposal::CreateVersion(_) => "create_version",
-        Proposal::PutGroup(_) => "put_group",
-        Proposal::DeleteGroup(_) => "delete_group",
-        Proposal::CreateDispatch(_) => "create_dispatch",
-        Proposal::ExpandDispatch(_) => "expand_dispatch",
-        Proposal::MoveDispatch(_) => "move_dispatch",
-        Proposal::MarkDeliveries(_) => "mark_deliveries",
-        Proposal::CancelDispatch(_) => "cancel_dispatch",
-        Proposal::ExpireDeliveries(_) => "expire_deliveries",
-        Proposal::PutToken(_) => "put_token",
-        Proposal::ByOperator(_) => "asked",
-        Proposal::NoteWallTime(_) => "note_wall_time",
-        Proposal::TrimAudit(_) => "trim_audit",
-        Proposal::NoteRead(_) => "note_read",
-        Proposal::SetLabels(_) => "set_labels",
-        Proposal::ForgetAgent(_) => "forget_agent",
-        Proposal::Retention(_) => "retention",
-        Proposal::CreateVersionAfter(_) => "create_version_after",
-        Proposal::MoveRollout(_) => "move_rollout",
-        Proposal::ForgetFailures(_) => "forget_failures",
-        Proposal::LiftQuarantine(_) => "lift_quarantine",
-        Proposal::RevertGroup(_) => "revert_group",
-        Proposal::PutRolloutRules(_) => "put_rollout_rules",
-        Proposal::CreateToken(_) => "create_token",
-        Proposal::DeleteToken(_) => "delete_token",
-        Proposal::CreateEnrollmentToken(_) => "create_enrollment_token",
-        Proposal::DeleteEnrollmentToken(_) => "delete_enrollment_token",
-        Proposal::SweepTokens(_) => "sweep_tokens",
-        Proposal::NoteBackup(_) => "note_backup",
-        Proposal::NoteSnapshot(_) => "note_snapshot",
-        Proposal::LeaderStart(_) => "leader_start",
-        Proposal::Tick(_) => "tick",
-        Proposal::DrainNode(_) => "drain_node",
-        Proposal::LeaveNode(_) => "leave_node",
-        Proposal::AcquireLease(_) => "acquire_lease",
-        Proposal::ReleaseLease(_) => "release_lease",
-        Proposal::UnderLease(_) => "under_lease",
-        Proposal::PutPeer(_) => "put_peer",
-        Proposal::CreateJoinToken(_) => "create_join_token",
-        Proposal::RedeemJoinToken(_) => "redeem_join_token",
-        Proposal::RemoveNode(_) => "remove_node",
-        Proposal::SetFeatureLevel(_) => "set_feature_level",
-        Proposal::SetMemberRole(_) => "set_member_role",
-        Proposal::TransferLeader(_) => "transfer_leader",
-        Proposal::NoteProgress(_) => "note_progress",
-        Proposal::NoteClock(_) => "note_clock",
-        Proposal::NoteVersionRead(_) => "note_version_read",
-        Proposal::ChangeBrowserSessions(_) => "change_browser_sessions",
-        Proposal::DeleteJoinToken(_) => "delete_join_token",
-        Proposal::NoteSilence(_) => "note_silence",
-        Proposal::NoteRollouts(_) => "note_rollouts",
-        Proposal::SteerRollout(_) => "steer_rollout",
-        Proposal::DeleteConfiguration(_) => "delete_configuration",
-        Proposal::PutRenderedGroup(_) => "put_rendered_group",
-        Proposal::StartRollout(_) => "start_rollout",
-        Proposal::ChangeRegion(_) => "change_region",
-    }
-}
-
 pub(crate) fn uid(n: u8) -> InstanceUid {
     InstanceUid::from_bytes([n; 16])
 }
@@ -242,7 +113,7 @@ fn ops() -> Vec<SessionOp> {
     let mut ops =
         vec![SessionOp::Rename { from: uid(1), to: uid(2) }, SessionOp::Report { uid: uid(4), update: Box::default() }];
     for (transport, expect) in [(Transport::WebSocket, None), (Transport::Http, Some(Fence(300)))] {
-        ops.push(SessionOp::Claim { uid: uid(1), expect, transport });
+        ops.push(SessionOp::Claim { uid: uid(1), expect, transport, first: None });
     }
     for reason in REASONS {
         ops.push(SessionOp::Release {
@@ -279,6 +150,7 @@ fn groups() -> Vec<Proposal> {
             priority: revision.map(|_| -5),
             assign,
             pace,
+            rendered: None,
         })
     };
     let version = |version| Assign::Version { configuration: "conf".into(), version };
@@ -322,7 +194,7 @@ fn proposals() -> Vec<Proposal> {
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "n".into(),
-            version: "0.1.0".into(),
+            version: "1.2.3".into(),
             opamp_address: "a:1".into(),
             admin_address: "b:2".into(),
         }),
@@ -339,6 +211,7 @@ fn proposals() -> Vec<Proposal> {
             hash: hash(1),
             files: vec![file(""), file("extra.yaml")],
             comment: "why".into(),
+            after: None,
         }),
     ];
     samples.extend(groups());
@@ -349,7 +222,6 @@ fn proposals() -> Vec<Proposal> {
     );
     let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(7) });
     samples.push(cancel.by_operator("192.0.2.7".into()));
-    samples.extend([true, false].map(|begins| Proposal::NoteWallTime(NoteWallTime { begins })));
     samples.push(Proposal::TrimAudit(TrimAudit { first: 300, count: 256 }));
     samples.extend(access::sensitive_reads());
     samples.extend(cluster::proposals());
@@ -384,7 +256,7 @@ pub(crate) fn entry(proposal: Proposal) -> Entry {
 fn the_format_of_proposals_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for proposal in proposals() {
-        let kind = kind(&proposal);
+        let kind = proposal.name();
         let same_kind = names.iter().filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same_kind.count());
         let entry = entry(proposal);
@@ -396,5 +268,5 @@ fn the_format_of_proposals_is_unchanged() {
             "the counted size of {kind} is too small"
         );
     }
-    check_coverage(FILE, KINDS, &names);
+    check_coverage(FILE, Proposal::NAMES, &names);
 }

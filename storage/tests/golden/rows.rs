@@ -281,7 +281,7 @@ fn rows() -> Vec<Row> {
             epoch: Epoch(2),
             live: true,
             batch: 3,
-            version: "0.1.0".into(),
+            version: "1.2.3".into(),
             opamp_address: "a:1".into(),
             admin_address: "b:2".into(),
             registered_ms: 4,
@@ -315,7 +315,7 @@ fn rows() -> Vec<Row> {
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
-    rows.extend([cluster::level_3_rows(), cluster::level_4_rows()].concat());
+    rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(rollouts::records_and_outcomes());
     rows.extend(super::variables::rows());
     [rows, super::stages::rows(), super::regions::rows()].concat()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, PutRenderedGroup, Rendered};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
 use ampora_raft::records::{GroupVariables, Rendering, Variables};
 use ampora_raft::rows::{IdempotencyRow, Row};
 
@@ -20,13 +20,14 @@ pub(crate) fn proposal() -> Proposal {
         priority: None,
         assign: Assign::Keep,
         pace: None,
+        rendered: None,
     };
     let rendered = Rendered {
         values: values("oslo"),
         sets_values: true,
         hashes: Some((ConfigHash([1; 32]), ConfigHash([2; 32]))),
     };
-    Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered: Box::new(rendered) })
+    Proposal::PutGroup(PutGroup { rendered: Some(Box::new(rendered)), ..group })
 }
 
 pub(crate) fn rows() -> [Row; 2] {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
-use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits, import};
-use ampora_storage::kv::CrashKv;
+use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits};
 use proptest::prelude::*;
 
 use super::disk::CrashDisk;
@@ -254,7 +253,6 @@ fn an_unreadable_segment_delays_the_import_and_can_be_deleted_by_hand() {
     let (disk, _) = filled(2);
     let (name, _) = disk.segments().remove(0);
     disk.fail_reads(&name, IN_SUMMARY);
-    assert!(import(&CrashKv::default(), Arc::new(disk.clone()), limits()).is_err());
     let spool = open(&disk, 2);
     disk.remove(&name).unwrap();
     shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::OPS_MAX;
 use crate::fleet::sizes::{NUMBER, UID};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -38,7 +38,7 @@ impl Command for NoteSilence {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

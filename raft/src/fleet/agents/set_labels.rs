@@ -60,7 +60,7 @@ impl Command for SetLabels {
         }
         let mut agent = (**stored).clone();
         agent.server_labels = labels;
-        // This only happens if an older version of Ampora stored a report without leaving space for these labels.
+        // A node leaves space for these labels when it stores a report, but `apply` does not rely on that.
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
             return Err(Rejection::TooLarge("record".into()));
         }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::KEY_BYTES_MAX;
 use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::fleet::{Fleet, SCALE_LEVEL};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::LastBackup;
@@ -30,7 +30,7 @@ impl Command for NoteBackup {
     }
 
     fn level(&self) -> u16 {
-        SCALE_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -26,7 +26,7 @@ impl Command for CreateJoinToken {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::text_bytes;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 
@@ -24,7 +24,7 @@ impl Command for DeleteJoinToken {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -22,7 +22,7 @@ impl Command for LeaderStart {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::fleet::context::Context;
 use crate::fleet::load::contradiction;
-use crate::fleet::{Fleet, LoadError, MEMBERS_LEVEL};
+use crate::fleet::{Fleet, LoadError};
 use crate::ids::NodeId;
 use crate::records::MemberNote;
 use crate::rows::RowKey;
@@ -14,13 +14,13 @@ impl Fleet {
     /// changed the membership.
     pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
         let notes = (&self.member_notes).into_iter();
-        notes.filter(|(_, note)| ***note == MemberNote::Held).map(|(node, _)| *node)
+        notes.filter(|(_, note)| ***note == MemberNote::Demoted).map(|(node, _)| *node)
     }
 
     /// Returns `true` if an operator demoted the node.
     pub fn is_demoted(&self, node: NodeId) -> bool {
         let note = self.member_notes.get(&node);
-        note.is_some_and(|note| **note == MemberNote::Held)
+        note.is_some_and(|note| **note == MemberNote::Demoted)
     }
 
     /// Iterates over the last [`crate::fleet::limits::REMOVED_MAX`] removed nodes with their keys, sorted by id.
@@ -28,7 +28,7 @@ impl Fleet {
         let notes = (&self.member_notes).into_iter();
         notes.filter_map(|(node, note)| match **note {
             MemberNote::Removed { key, .. } => Some((*node, key)),
-            MemberNote::Held => None,
+            MemberNote::Demoted => None,
         })
     }
 
@@ -50,13 +50,11 @@ impl Fleet {
         }
     }
 
-    /// Records the removal of a node. Below [`MEMBERS_LEVEL`] nothing is recorded, because older versions cannot read
-    /// the row.
+    /// Records the removal of a node.
     pub(in crate::fleet) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let key = self.peer(node).map(|peer| peer.key);
         let is_listed = self.head.removed.binary_search(&node).is_ok();
-        let should_record = is_listed && self.meta.feature_level >= MEMBERS_LEVEL;
-        let Some(key) = key.filter(|_| should_record) else {
+        let Some(key) = key.filter(|_| is_listed) else {
             self.drop_member_note(cx, node);
             return;
         };
@@ -74,7 +72,7 @@ impl Fleet {
         for (node, note) in &self.member_notes {
             let is_removed = self.is_removed(*node);
             let is_consistent = match **note {
-                MemberNote::Held => !is_removed,
+                MemberNote::Demoted => !is_removed,
                 MemberNote::Removed { .. } => is_removed,
             };
             if !is_consistent {

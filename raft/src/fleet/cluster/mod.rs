@@ -11,7 +11,6 @@ pub(crate) mod leave_node;
 mod member_notes;
 pub(crate) mod note_clock;
 pub(crate) mod note_progress;
-pub(crate) mod note_wall_time;
 pub(crate) mod put_peer;
 pub(crate) mod redeem_join_token;
 pub(crate) mod register_node;

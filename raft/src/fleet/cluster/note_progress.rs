@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::context::Context;
 use crate::fleet::limits::CONFIRMED_MAX;
 use crate::fleet::sizes::{NUMBER, UID};
-use crate::fleet::{Fleet, SAFETY_LEVEL, limit_reached};
+use crate::fleet::{Fleet, limit_reached};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -37,7 +37,7 @@ impl Command for NoteProgress {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

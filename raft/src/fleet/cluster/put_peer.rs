@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::TEXT_BYTES_MAX;
 use crate::fleet::sizes::peer_bytes;
-use crate::fleet::{Fleet, SCALE_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -24,7 +24,7 @@ impl Command for PutPeer {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {
@@ -38,9 +38,9 @@ impl Command for PutPeer {
             return Err(Rejection::UnknownNode(peer.id));
         }
         // A node that was down while the feature level was raised can still start with an old build, because its data
-        // directory does not record the new level. Such a node is rejected here, from `SCALE_LEVEL` on.
+        // directory does not record the new level. Such a node is rejected here.
         let (level, current) = (peer.level, fleet.meta.feature_level);
-        if current >= SCALE_LEVEL && level < current {
+        if level < current {
             return Err(Rejection::LevelTooLow { level, current });
         }
         match fleet.peer_with_key(&peer.key) {

@@ -34,7 +34,7 @@ impl Command for RedeemJoinToken {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {

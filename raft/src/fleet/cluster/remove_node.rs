@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::REMOVED_MAX;
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, MEMBERS_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -24,7 +24,7 @@ impl Command for RemoveNode {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {
@@ -57,11 +57,7 @@ impl Fleet {
         if head.removed.len() > REMOVED_MAX {
             let oldest = head.removed.remove(0);
             // Never lower `removed_below`, so that all ids dropped from the list stay reserved.
-            // Below `MEMBERS_LEVEL` it is overwritten anyway, so that the result is the same as in older versions.
-            let is_lower = oldest.0 < head.removed_below;
-            if !is_lower || self.meta.feature_level < MEMBERS_LEVEL {
-                head.removed_below = oldest.0;
-            }
+            head.removed_below = head.removed_below.max(oldest.0);
             self.drop_member_note(cx, oldest);
         }
         self.put_cluster_head(cx, head);

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{FEATURE_LEVEL, Fleet};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 
@@ -37,8 +37,7 @@ impl Command for SetFeatureLevel {
         if level < current {
             return Err(Rejection::LevelTooLow { level, current });
         }
-        let lowest_peer_level = fleet.peers().map(|peer| peer.level).min();
-        let highest = lowest_peer_level.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
+        let highest = fleet.supported_level();
         if level > highest && level > current {
             return Err(Rejection::LevelTooHigh { level, highest });
         }

@@ -5,10 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, MEMBERS_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -31,7 +31,7 @@ impl Command for SetMemberRole {
     }
 
     fn level(&self) -> u16 {
-        MEMBERS_LEVEL
+        1
     }
 
     fn size(&self) -> usize {
@@ -57,7 +57,7 @@ impl Command for SetMemberRole {
         if !is_demoted {
             fleet.drop_member_note(cx, node);
         } else if !was_demoted {
-            fleet.put_member_note(cx, node, MemberNote::Held);
+            fleet.put_member_note(cx, node, MemberNote::Demoted);
         }
         Ok(Outcome::Done)
     }

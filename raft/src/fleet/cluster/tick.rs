@@ -8,19 +8,19 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, RENEWALS_MAX};
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Liveness;
 
-/// The number of rows that change when a node is marked dead: the node and its liveness. Each named lease of the node
-/// adds one more.
-const ROWS_PER_DEAD_NODE: usize = 2;
+/// The number of rows that change when a node is marked dead: the node, its liveness and an audit record. Each named
+/// lease of the node adds one more.
+const ROWS_PER_DEAD_NODE: usize = 2 + AUDIT_ROWS;
 
 /// Renews liveness leases, then marks the nodes whose lease has expired as dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ impl Command for Tick {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {
@@ -104,9 +104,7 @@ impl Fleet {
             let Some(node) = live.map(Arc::clone) else {
                 continue;
             };
-            // From `SAFETY_LEVEL` on, marking a node dead leaves an audit record.
-            let audit_rows = if self.meta.feature_level < SAFETY_LEVEL { 0 } else { AUDIT_ROWS };
-            if cx.rows_left() < ROWS_PER_DEAD_NODE + audit_rows + self.leases_of(id).len() {
+            if cx.rows_left() < ROWS_PER_DEAD_NODE + self.leases_of(id).len() {
                 return;
             }
             let name = Arc::clone(&node.name);

@@ -5,10 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, MEMBERS_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -30,7 +30,7 @@ impl Command for TransferLeader {
     }
 
     fn level(&self) -> u16 {
-        MEMBERS_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

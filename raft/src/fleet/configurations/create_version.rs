@@ -31,6 +31,8 @@ pub struct CreateVersion {
     pub files: Vec<FileMeta>,
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
+    /// The newest version that the proposer expects; `Some(0)` if the configuration must not exist.
+    pub after: Option<u32>,
 }
 
 impl Command for CreateVersion {
@@ -45,44 +47,38 @@ impl Command for CreateVersion {
     fn size(&self) -> usize {
         let files = self.files.iter();
         let files = files.map(|file| text_bytes(&file.name) + text_bytes(&file.content_type) + NUMBER);
-        text_bytes(&self.configuration) + HASH + NUMBER + files.sum::<usize>() + text_bytes(&self.comment)
+        text_bytes(&self.configuration) + HASH + 2 * NUMBER + files.sum::<usize>() + text_bytes(&self.comment)
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        fleet.create_version(cx, self)
-    }
-}
-
-impl Fleet {
-    pub(in crate::fleet) fn create_version(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &CreateVersion,
-    ) -> Result<Outcome, Rejection> {
-        check_limits(proposal)?;
-        let stored = self.configurations.get(&proposal.configuration).cloned();
+        let current = fleet.configurations.get(&self.configuration).map_or(0, |stored| stored.newest);
+        if let Some(expected) = self.after.filter(|expected| *expected != current) {
+            return Err(Rejection::RevisionMismatch { current: current.into(), expected: expected.into() });
+        }
+        check_limits(self)?;
+        let stored = fleet.configurations.get(&self.configuration).cloned();
         if let Some(stored) = &stored
-            && let Some(version) = newest_version(stored).filter(|v| v.hash == proposal.hash)
+            && let Some(version) = newest_version(stored).filter(|v| v.hash == self.hash)
         {
             return Ok(Outcome::Version { version: Arc::clone(version), created: false });
         }
-        let body = match self.bodies.get(&proposal.hash) {
+        let body = match fleet.bodies.get(&self.hash) {
             Some(body) if body.is_complete() => (**body).clone(),
-            Some(_) | None => return Err(Rejection::BodyIncomplete(proposal.hash)),
+            Some(_) | None => return Err(Rejection::BodyIncomplete(self.hash)),
         };
         let mut configuration = match stored {
             Some(stored) => Arc::unwrap_or_clone(stored),
-            None if self.configurations.len() >= CONFIGURATIONS_MAX => {
+            None if fleet.configurations.len() >= CONFIGURATIONS_MAX => {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
-            None => Configuration { name: Arc::clone(&proposal.configuration), versions: Vec::new(), newest: 0 },
+            None => Configuration { name: Arc::clone(&self.configuration), versions: Vec::new(), newest: 0 },
         };
         let number = next_number(&configuration)?;
         let version = Arc::new(Version {
             number,
-            hash: proposal.hash,
-            files: proposal.files.clone(),
-            comment: Arc::clone(&proposal.comment),
+            hash: self.hash,
+            files: self.files.clone(),
+            comment: Arc::clone(&self.comment),
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
         });
@@ -94,8 +90,8 @@ impl Fleet {
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);
-        self.put_body(cx, proposal.hash, BodyMeta { references, ..body });
-        self.put_configuration(cx, configuration);
+        fleet.put_body(cx, self.hash, BodyMeta { references, ..body });
+        fleet.put_configuration(cx, configuration);
         Ok(Outcome::Version { version, created: true })
     }
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::retention::BODY_ROWS;
 use crate::fleet::sizes::text_bytes;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 
@@ -27,7 +27,7 @@ impl Command for DeleteConfiguration {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 
@@ -29,7 +29,7 @@ impl Command for NoteVersionRead {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -14,7 +14,7 @@ use crate::fleet::limits::{
     SELECTOR_BYTES_MAX,
 };
 use crate::fleet::sizes::{NUMBER, UID, slice_bytes, text_bytes};
-use crate::fleet::{Fleet, SAFETY_LEVEL, limit_reached};
+use crate::fleet::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -42,7 +42,7 @@ impl Command for CreateDispatch {
     }
 
     fn level(&self) -> u16 {
-        if self.target.bulk().is_some() { SAFETY_LEVEL } else { 1 }
+        1
     }
 
     fn size(&self) -> usize {

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::create_dispatch::new_delivery;
 use super::expand_dispatch::deliveries_outcome;
 use super::mark_deliveries::finished;
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
 use crate::fleet::sizes::{NUMBER, UID};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -75,7 +75,7 @@ impl Command for MoveDispatch {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

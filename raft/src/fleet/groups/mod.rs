@@ -3,6 +3,5 @@
 pub(crate) mod delete_group;
 pub(super) mod group_index;
 pub(crate) mod put_group;
-pub(crate) mod put_rendered_group;
 pub(crate) mod revert_group;
 pub(super) mod variables;

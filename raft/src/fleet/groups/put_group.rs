@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::context::{Context, check_length, check_selector_size};
 use crate::fleet::limits::{GROUPS_MAX, KEY_BYTES_MAX};
 use crate::fleet::rollouts::assignment::{DesiredAssignment, plan_assignment};
-use crate::fleet::sizes::{NUMBER, text_bytes};
+use crate::fleet::sizes::{NUMBER, rendered_bytes, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
+use crate::ids::ConfigHash;
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Command, ProposerKind, Rendered};
-use crate::records::{Group, Pace, VersionRef};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{Group, Pace, Variables, VersionRef};
 use crate::selector::Selector;
 
 /// Creates or changes a group.
@@ -31,6 +32,21 @@ pub struct PutGroup {
     pub assign: Assign,
     /// `None` keeps the current pace.
     pub pace: Option<Pace>,
+    /// The variables, and the assigned version as rendered with them; `None` keeps the current variables.
+    pub rendered: Option<Box<Rendered>>,
+}
+
+/// The result of replacing the variables in a version's files (*rendering*).
+///
+/// `apply` cannot read files, so it checks only that the proposer rendered the right version with the right values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendered {
+    /// All variables of the group.
+    pub values: Variables,
+    /// Whether the values replace those of the group. If `false`, they must equal the group's current values.
+    pub sets_values: bool,
+    /// The hash of the assigned version before and after rendering; `None` if nothing is assigned.
+    pub hashes: Option<(ConfigHash, ConfigHash)>,
 }
 
 /// How [`PutGroup`] changes the assignment.
@@ -64,11 +80,17 @@ impl Command for PutGroup {
             Assign::Version { configuration, .. } => text_bytes(configuration) + 1 + NUMBER,
         };
         let selector = self.selector.as_ref().map_or(0, |selector| selector.bytes());
-        text_bytes(&self.name) + 2 * NUMBER + 6 + selector + assign
+        text_bytes(&self.name)
+            + 2 * NUMBER
+            + 6
+            + selector
+            + assign
+            + 1
+            + self.rendered.as_deref().map_or(0, rendered_bytes)
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        fleet.put_group(cx, self, None)
+        fleet.put_group(cx, self)
     }
 }
 
@@ -82,8 +104,8 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         request: &PutGroup,
-        rendered: Option<&Rendered>,
     ) -> Result<Outcome, Rejection> {
+        let rendered = request.rendered.as_deref();
         check_length(&request.name, KEY_BYTES_MAX, "name")?;
         request.selector.as_ref().map_or(Ok(()), check_selector_size)?;
         let stored = self.groups.get(&request.name).cloned();

@@ -35,7 +35,7 @@ impl Command for AcquireLease {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {

@@ -30,7 +30,7 @@ impl Command for UnderLease {
     }
 
     fn level(&self) -> u16 {
-        2
+        1
     }
 
     fn size(&self) -> usize {

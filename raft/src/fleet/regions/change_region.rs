@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::sizes::{HASH, NUMBER, UID, text_bytes};
-use crate::fleet::{Fleet, SCALE_LEVEL, limit_reached};
+use crate::fleet::{Fleet, limit_reached};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, RegionRejection, Rejection};
 use crate::proposal::{Command, ProposerKind, RolloutCommand, StartRollout};
@@ -75,7 +75,7 @@ impl Command for ChangeRegion {
     }
 
     fn level(&self) -> u16 {
-        SCALE_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

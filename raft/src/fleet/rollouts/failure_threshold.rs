@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::fleet::Fleet;
 use crate::fleet::limits::{FAILURES_MAX, SETTLED_FAILURES_DIVISOR};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::InstanceUid;
 use crate::records::{Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules};
 
@@ -125,12 +125,7 @@ impl Fleet {
     }
 
     /// Returns the enrollment token of an agent that is in the group only because of what it reports.
-    ///
-    /// Below [`SAFETY_LEVEL`], no agent is treated as a guest.
     fn token_of_guest(&self, group: &Group, uid: InstanceUid) -> Option<&Arc<str>> {
-        if self.meta.feature_level < SAFETY_LEVEL {
-            return None;
-        }
         let binding = self.enrollments.get(&uid)?;
         let agent = self.agents.get(&uid)?;
         let is_guest = group.selector.depends_on_reports(&agent.server_labels);

@@ -21,10 +21,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 pub(super) use self::failures::CountedFailure;
+use super::Fleet;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX, TEXT_BYTES_MAX};
-use super::{Fleet, SAFETY_LEVEL, SCALE_LEVEL};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, RolloutId};
 use crate::mutants::{self, Mutant};
@@ -97,11 +97,10 @@ impl Fleet {
 
     /// Returns `true` if the group's open rollout has settled and all its agents have confirmed the version.
     ///
-    /// The rollout then only watches for late failures. Always returns `false` below the feature level [`SCALE_LEVEL`].
+    /// The rollout then only watches for late failures.
     fn is_fully_confirmed(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
-        self.meta.feature_level >= SCALE_LEVEL
-            && assignment.is_some_and(|assignment| assignment.next.is_none())
+        assignment.is_some_and(|assignment| assignment.next.is_none())
             && self.open_rollout(&group.name).is_some_and(|open| {
                 open.state == RolloutState::Running && open.counts.confirmed >= open.counts.agents.max(1)
             })
@@ -168,9 +167,6 @@ impl Fleet {
         from: Option<VersionRef>,
         to: VersionRef,
     ) {
-        if self.meta.feature_level < SAFETY_LEVEL {
-            return;
-        }
         let record = self.new_rollout(cx, group, from, to);
         self.put_rollout_record(cx, record);
         self.drop_old_rollouts(cx);
@@ -303,8 +299,7 @@ impl Fleet {
         self.record_event(cx, ROLLOUT_ACTOR, (action, &target), after);
     }
 
-    /// Appends an audit record for an event that no operator caused. Does nothing below the feature level
-    /// [`SAFETY_LEVEL`].
+    /// Appends an audit record for an event that no operator caused.
     ///
     /// The entry must have room for [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn record_event(
@@ -314,9 +309,6 @@ impl Fleet {
         (action, target): (&'static str, &str),
         after: Json,
     ) {
-        if self.meta.feature_level < SAFETY_LEVEL {
-            return;
-        }
         let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
         let change = AuditedChange { action, target: target[..end].into(), before: Json::Null, after };
         self.append_to_audit_chain(cx, actor.into(), "".into(), change);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::context::Context;
 use crate::fleet::limits::FIRST_BATCH_MAX;
 use crate::fleet::sizes::{NUMBER, UID, text_bytes};
-use crate::fleet::{FIRST_BATCH_THRESHOLD, Fleet, SAFETY_LEVEL};
+use crate::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use crate::ids::InstanceUid;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -28,7 +28,7 @@ pub struct MoveRollout {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutMove {
     /// Offers the next version to all agents whose placement is below the threshold.
-    Window {
+    Batch {
         /// The threshold. It never decreases.
         threshold: u64,
         /// The number of group members below it, for display.
@@ -36,8 +36,7 @@ pub enum RolloutMove {
     },
     /// Ends the rollout: the next version becomes the settled one, which all members should run.
     Settle,
-    /// Counts failures without advancing the rollout. If there are too many, the version is quarantined. Requires
-    /// [`crate::fleet::SAFETY_LEVEL`].
+    /// Counts failures without advancing the rollout. If there are too many, the version is quarantined.
     Count {
         /// Agents that stay unhealthy with the new version, at most [`crate::fleet::limits::FORGET_MAX`].
         unhealthy: Vec<InstanceUid>,
@@ -45,12 +44,12 @@ pub enum RolloutMove {
         members: u32,
     },
     /// Offers the next version to exactly these agents, at most [`crate::fleet::limits::FIRST_BATCH_MAX`]. It may be
-    /// repeated until the first [`Self::Window`]. Requires [`crate::fleet::SAFETY_LEVEL`].
+    /// repeated until the first [`Self::Batch`].
     FirstBatch(Vec<InstanceUid>),
-    /// Advances a staged plan. Requires [`crate::fleet::SAFETY_LEVEL`].
+    /// Advances a staged plan.
     Stage(StageMove),
     /// Stops the rollout as a gate would. Used if every reachable agent has failed, but there are too few of them to
-    /// reach the limit of failures. Requires [`crate::fleet::SAFETY_LEVEL`].
+    /// reach the limit of failures.
     Fail,
 }
 
@@ -82,12 +81,7 @@ impl Command for MoveRollout {
     }
 
     fn level(&self) -> u16 {
-        match self.to {
-            RolloutMove::Window { .. } | RolloutMove::Settle => 1,
-            RolloutMove::Count { .. } | RolloutMove::FirstBatch(_) | RolloutMove::Stage(_) | RolloutMove::Fail => {
-                SAFETY_LEVEL
-            }
-        }
+        1
     }
 
     fn size(&self) -> usize {
@@ -127,7 +121,7 @@ impl Command for MoveRollout {
                 fleet.set_first_batch(cx, &group.name, candidate, agents)?;
                 Assignment { threshold: FIRST_BATCH_THRESHOLD, ..assignment.clone() }
             }
-            RolloutMove::Window { threshold, size } => {
+            RolloutMove::Batch { threshold, size } => {
                 if threshold < assignment.threshold {
                     return Err(stale());
                 }
@@ -154,7 +148,7 @@ impl Fleet {
         let staged = self.staged_rollout(&request.group, candidate.hash);
         let may_offer = !self.are_offers_stopped(&request.group);
         match request.to {
-            RolloutMove::Window { .. } | RolloutMove::FirstBatch(_) => may_offer && staged.is_none(),
+            RolloutMove::Batch { .. } | RolloutMove::FirstBatch(_) => may_offer && staged.is_none(),
             RolloutMove::Settle => may_offer && staged.is_none_or(|open| open.has_passed_all_stages()),
             RolloutMove::Stage(StageMove::Open { .. }) => may_offer,
             RolloutMove::Stage(_) | RolloutMove::Count { .. } | RolloutMove::Fail => true,
@@ -192,7 +186,7 @@ fn rollout_move_bytes(to: &RolloutMove) -> usize {
     match to {
         RolloutMove::Count { unhealthy, .. } => NUMBER + unhealthy.len() * UID,
         RolloutMove::FirstBatch(agents) => NUMBER + agents.len() * UID,
-        RolloutMove::Window { .. } | RolloutMove::Settle | RolloutMove::Fail => 0,
+        RolloutMove::Batch { .. } | RolloutMove::Settle | RolloutMove::Fail => 0,
         RolloutMove::Stage(StageMove::Open { named, .. }) => 1 + NUMBER + named.len() * UID,
         RolloutMove::Stage(_) => 1,
     }

@@ -3,11 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, ROLLOUT_NOTES_MAX};
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -50,7 +50,7 @@ impl Command for NoteRollouts {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -14,20 +14,19 @@
 use std::sync::Arc;
 
 use super::{CountedFailure, ROLLOUT_ACTOR};
+use crate::fleet::Fleet;
 use crate::fleet::audit::{AuditedChange, Json};
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{
     AgentRecord, Assignment, ConfigStatus, Gate, GateAction, Group, Quarantined, Rollout, RolloutRecord, RolloutState,
 };
 
-/// The number of rows that one failure may change: the group, its [`Rollout`], and the audit record of a quarantine.
-///
-/// From the feature level [`SAFETY_LEVEL`] on, the [`RolloutRecord`] needs one more row.
-const ROWS_PER_FAILURE: usize = 2 + AUDIT_ROWS;
+/// The number of rows that one failure may change: the group, its [`Rollout`], the [`RolloutRecord`], and the audit
+/// record of a quarantine.
+const ROWS_PER_FAILURE: usize = 3 + AUDIT_ROWS;
 
 /// A failure reported by an agent.
 pub(in crate::fleet) struct ReportedFailure {
@@ -65,8 +64,7 @@ impl Fleet {
         let is_too_late = candidate
             .settled_at_ms
             .is_some_and(|settled_at_ms| cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms));
-        let rows_needed = ROWS_PER_FAILURE + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_too_late || !self.should_count_failure(&group, candidate, uid) || cx.rows_left() < rows_needed {
+        if is_too_late || !self.should_count_failure(&group, candidate, uid) || cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
         candidate.failed.push(uid);
@@ -97,7 +95,7 @@ impl Fleet {
     /// This happens, for example, if a collector starts only after its supervisor has timed out. The rollout record
     /// keeps the error message.
     pub(in crate::fleet) fn withdraw_failure(&mut self, cx: &mut Context<'_>, uid: InstanceUid, hash: ConfigHash) {
-        if self.meta.feature_level < SAFETY_LEVEL || cx.rows_left() < ROWS_PER_FAILURE {
+        if cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
         let Some(group) = self.agents.get(&uid).and_then(|agent| self.desired(agent).group) else {

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
 use super::steer_rollout::audit_rollout;
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::{NUMBER, rendered_bytes, text_bytes};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Assign, Command, ProposerKind, PutGroup, Rendered};
@@ -43,6 +43,7 @@ impl StartRollout {
             priority: None,
             assign: Assign::Version { configuration: Arc::clone(&self.configuration), version: self.version },
             pace: None,
+            rendered: None,
         }
     }
 }
@@ -53,7 +54,7 @@ impl Command for StartRollout {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

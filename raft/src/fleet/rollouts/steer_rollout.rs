@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::NUMBER;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -46,7 +46,7 @@ impl Command for SteerRollout {
     }
 
     fn level(&self) -> u16 {
-        SAFETY_LEVEL
+        1
     }
 
     fn size(&self) -> usize {

@@ -31,6 +31,7 @@ fn put_group(priority: i32) -> Proposal {
         priority: Some(priority),
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     })
 }
 

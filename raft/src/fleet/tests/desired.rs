@@ -80,6 +80,7 @@ fn omitted_fields_of_a_group_keep_their_values() {
         priority: None,
         assign: Assign::Keep,
         pace: None,
+        rendered: None,
     };
     let put = log.apply(Proposal::PutGroup(no_change.clone()));
     assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));

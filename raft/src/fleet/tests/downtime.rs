@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::fleet::limits::DOWNTIME_MAX_MS;
-use crate::proposal::{ExpireDeliveries, NoteWallTime};
+use crate::proposal::{ExpireDeliveries, NoteClock};
 
 const HOUR_MS: u64 = 3_600_000;
 const WALL_MS: u64 = 1_700_000_000_000;
@@ -12,10 +12,8 @@ const WALL_MS: u64 = 1_700_000_000_000;
 /// Records the leader's wall clock in the log. Returns the total downtime, which is the difference between deadline
 /// time and fleet time.
 fn record_clock(log: &mut Log, is_new_leader: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
-    let mut entry = stamped(fleet_ms, None, Proposal::NoteWallTime(NoteWallTime { begins: is_new_leader }));
-    entry.wall_ms = wall_ms;
     log.time_ms = fleet_ms;
-    assert_eq!(log.apply_entry(entry).outcome, Outcome::Done);
+    assert_eq!(log.outcome(Proposal::NoteClock(NoteClock { begins: is_new_leader, wall_ms })), Outcome::Done);
     log.fleet.downtime().total_ms
 }
 

@@ -4,10 +4,10 @@ use super::labels::set_labels;
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{OPS_MAX, ROWS_MAX, SWEEP_STEP};
-use crate::fleet::{EnrollmentCheck, EnrollmentLimits, SAFETY_LEVEL};
+use crate::fleet::{EnrollmentCheck, EnrollmentLimits};
 use crate::outcome::{EnrollmentRefusal, Rejection};
 use crate::proposal::{
-    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize, SetFeatureLevel, SweepTokens,
+    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize, SweepTokens,
 };
 use crate::records::{EnrollmentToken, Role, Token};
 
@@ -292,9 +292,6 @@ fn operators_cannot_remove_the_labels_of_a_token() {
 fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    for level in 2..=SAFETY_LEVEL {
-        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
-    }
     let zone = labels(&[("zone", "secret")]);
     let first_token = EnrollmentToken { labels: zone, ..token("a", None, None) };
     log.add_enrollment_token(first_token);

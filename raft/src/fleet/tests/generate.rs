@@ -11,11 +11,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, CreateVersionAfter, DeleteConfiguration,
+    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteConfiguration,
     DeleteEnrollmentToken, DeleteGroup, DeleteToken, ExpandDispatch, ExpireDeliveries, ForgetAgent, ForgetFailures,
     Initialize, LiftQuarantine, MoveDispatch, MoveRollout, NoteRead, NoteRollouts, NoteSnapshot, NoteVersionRead,
-    NoteWallTime, ProposerKind, PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove,
-    RolloutNote, SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
+    ProposerKind, PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove, RolloutNote,
+    SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
 };
 use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
@@ -104,14 +104,12 @@ fn op() -> impl Strategy<Value = SessionOp> {
         3 => (agent(), option::of(fence()), any::<bool>()).prop_map(|(uid, expect, is_ws)| SessionOp::Claim {
             uid,
             expect,
-            transport: if is_ws { Transport::WebSocket } else { Transport::Http },
-        }),
-        2 => (agent(), option::of(fence()), update()).prop_map(|(uid, expect, first)| SessionOp::ClaimDescribed {
+            transport: if is_ws { Transport::WebSocket } else { Transport::Http }, first: None }),
+        2 => (agent(), option::of(fence()), update()).prop_map(|(uid, expect, first)| SessionOp::Claim {
             uid,
             expect,
             transport: Transport::WebSocket,
-            first: Box::new(first),
-        }),
+            first: Some(Box::new(first))}),
         2 => (agent(), fence(), option::of(number())).prop_map(|(uid, fence, last_sequence)| {
             SessionOp::Release { uid, fence, reason: ReleaseReason::Lost, last_sequence }
         }),
@@ -146,15 +144,18 @@ fn configurations() -> impl Strategy<Value = Proposal> {
         (config_hash(), 0..3_u16, 0..3_u16, 0..300_usize).prop_map(|(hash, part, parts, bytes)| {
             Proposal::StageBody(StageBody { hash, part, parts, bytes: vec![1; bytes].into() })
         }),
-        (text(), config_hash(), text(), vec(text(), 0..3)).prop_map(|(configuration, hash, comment, files)| {
-            let file = |name: Arc<str>| FileMeta { content_type: name.clone(), name, size: 3 };
-            Proposal::CreateVersion(CreateVersion {
-                configuration,
-                hash,
-                files: files.into_iter().map(file).collect(),
-                comment,
-            })
-        }),
+        (text(), config_hash(), text(), vec(text(), 0..3), option::of(0..4_u32)).prop_map(
+            |(configuration, hash, comment, files, after)| {
+                let file = |name: Arc<str>| FileMeta { content_type: name.clone(), name, size: 3 };
+                Proposal::CreateVersion(CreateVersion {
+                    configuration,
+                    hash,
+                    files: files.into_iter().map(file).collect(),
+                    comment,
+                    after,
+                })
+            }
+        ),
     ]
 }
 
@@ -164,7 +165,7 @@ fn groups() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         (text(), revision(), option::of(any_selector()), option::of(any::<i32>()), assign(), pace).prop_map(
             |(name, revision, selector, priority, assign, pace)| {
-                Proposal::PutGroup(PutGroup { name, revision, selector, priority, assign, pace })
+                Proposal::PutGroup(PutGroup { name, revision, selector, priority, assign, pace, rendered: None })
             }
         ),
         (text(), revision()).prop_map(|(name, revision)| Proposal::DeleteGroup(DeleteGroup { name, revision })),
@@ -175,7 +176,7 @@ fn rollouts() -> BoxedStrategy<Proposal> {
     let revision = || option::weighted(0.1, number());
     let to = prop_oneof![
         3 => (any::<u64>(), any::<u32>())
-            .prop_map(|(threshold, size)| RolloutMove::Window { threshold, size }),
+            .prop_map(|(threshold, size)| RolloutMove::Batch { threshold, size }),
         1 => Just(RolloutMove::Settle),
         1 => vec(agent(), 0..4).prop_map(RolloutMove::FirstBatch),
         1 => (vec(agent(), 0..4), any::<u32>())
@@ -269,7 +270,6 @@ fn nodes() -> impl Strategy<Value = Proposal> {
                 ops,
             })
         ),
-        1 => any::<bool>().prop_map(|begins| Proposal::NoteWallTime(NoteWallTime { begins })),
         1 => (number(), 0..3_u16).prop_map(|(first, count)| Proposal::TrimAudit(TrimAudit { first, count })),
         1 => (agent(), body).prop_map(|(agent, body)| {
             Proposal::NoteRead(NoteRead { agent, body, hash: None })
@@ -289,7 +289,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
     ]
 }
 
-/// Generates proposals that remove old data, set labels, or create a version conditionally.
+/// Generates proposals that remove old data or set labels.
 fn cleanup() -> impl Strategy<Value = Proposal> {
     let labels = vec((text(), text()), 0..4);
     let retention = prop_oneof![
@@ -306,12 +306,6 @@ fn cleanup() -> impl Strategy<Value = Proposal> {
         1 => Just(Retention::ExpireKeys),
         1 => number().prop_map(|until_index| Retention::DropStaged { until_index }),
     ];
-    let version = (text(), config_hash()).prop_map(|(configuration, hash)| CreateVersion {
-        configuration,
-        hash,
-        files: Vec::new(),
-        comment: "".into(),
-    });
     prop_oneof![
         2 => (agent(), labels)
             .prop_map(|(agent, labels)| Proposal::SetLabels(SetLabels { agent, labels })),
@@ -320,8 +314,6 @@ fn cleanup() -> impl Strategy<Value = Proposal> {
             fence: fence.map(Fence)
         })),
         2 => retention.prop_map(Proposal::Retention),
-        1 => (0..4_u32, version)
-            .prop_map(|(newest, version)| Proposal::CreateVersionAfter(CreateVersionAfter { newest, version })),
     ]
 }
 

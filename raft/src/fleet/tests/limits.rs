@@ -124,6 +124,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
             hash: hash(n),
             files: Vec::new(),
             comment: "".into(),
+            after: None,
         })
     };
     assert_eq!(log.outcome(create(1)), Outcome::Rejected(Rejection::BodyIncomplete(hash(1))));
@@ -199,6 +200,7 @@ fn an_oversized_selector_is_rejected() {
         priority: None,
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     };
     let too_large = Outcome::Rejected(Rejection::TooLarge("selector".into()));
     assert_eq!(log.outcome(Proposal::PutGroup(put)), too_large);
@@ -222,7 +224,7 @@ fn a_fleet_can_be_initialized_only_once() {
     assert_eq!(log.outcome(Proposal::Initialize(Initialize { lineage: 7 })), Outcome::Done);
     assert_eq!(
         log.outcome(Proposal::Initialize(Initialize { lineage: 8 })),
-        Outcome::Rejected(Rejection::AlreadyFounded)
+        Outcome::Rejected(Rejection::AlreadyInitialized)
     );
     assert_eq!(log.fleet.meta().lineage, 7);
 }

@@ -14,6 +14,7 @@ mod enrollment;
 mod generate;
 mod group_index;
 mod labels;
+pub(crate) mod levels;
 mod limits;
 mod model;
 mod properties;
@@ -148,6 +149,7 @@ impl Log {
             hash: hash(n),
             files: Vec::new(),
             comment: "".into(),
+            after: None,
         }));
         match outcome {
             Outcome::Version { version, .. } => version.number,
@@ -164,6 +166,7 @@ impl Log {
             priority: Some(priority),
             assign,
             pace: None,
+            rendered: None,
         }));
         assert!(matches!(put, Outcome::Group { .. }), "{put:?}");
     }
@@ -215,12 +218,12 @@ fn batch(node: NodeId, epoch: Epoch, number: u64, ops: Vec<SessionOp>) -> Propos
 
 /// Builds a claim of agent `n`.
 fn claim(n: u64, expected_fence: Option<Fence>) -> SessionOp {
-    SessionOp::Claim { uid: uid(n), expect: expected_fence, transport: Transport::WebSocket }
+    SessionOp::Claim { uid: uid(n), expect: expected_fence, transport: Transport::WebSocket, first: None }
 }
 
 /// Builds a claim of the new agent `n` that includes `first`, the agent's first report.
 fn claim_described(n: u64, first: AgentUpdate) -> SessionOp {
-    SessionOp::ClaimDescribed { uid: uid(n), expect: None, transport: Transport::WebSocket, first: Box::new(first) }
+    SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::WebSocket, first: Some(Box::new(first)) }
 }
 
 fn report(n: u64, update: AgentUpdate) -> SessionOp {

@@ -15,8 +15,8 @@ use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
 use crate::fleet::sizes::record_bytes;
 use crate::proposal::{
-    ByOperator, CreateVersionAfter, ExpandDispatch, ForgetAgent, LiftQuarantine, MoveDispatch, NoteRollouts,
-    ProposerKind, RevertGroup, SetMemberRole, SteerRollout, TransferLeader, TrimAudit, UnderLease,
+    ByOperator, ExpandDispatch, ForgetAgent, LiftQuarantine, MoveDispatch, NoteRollouts, ProposerKind, RevertGroup,
+    SetMemberRole, SteerRollout, TransferLeader, TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -92,8 +92,6 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         is_quarantined(after, name) && !is_quarantined(before, name)
     });
     let other_count = match entry.proposal.inner() {
-        // Below this feature level, only quarantines are audited.
-        _ if after.meta().feature_level < crate::fleet::SAFETY_LEVEL => 0,
         Proposal::NoteRollouts(_) => {
             let open = before.open_rollouts();
             let records = open.filter_map(|open| after.rollout_record(open.id));
@@ -325,7 +323,6 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
 
 /// Makes a random entry refer to existing objects, as a real node's entry would. Most random entries would otherwise be
 /// rejected.
-#[expect(clippy::too_many_lines, reason = "one line for each proposal")]
 pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
     let fence_of = |uid| {
         let session = fleet.agent_record(uid)?.session?;
@@ -347,57 +344,6 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::TrimAudit(TrimAudit { first, .. }) => *first = fleet.audit().first,
         Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }) => aim_expansion(dispatch, cursor, fleet),
         Proposal::MoveDispatch(MoveDispatch { dispatch, .. }) => super::bulk::aim(dispatch, fleet),
-        Proposal::MoveRollout(_)
-        | Proposal::LiftQuarantine(_)
-        | Proposal::RevertGroup(_)
-        | Proposal::Initialize(_)
-        | Proposal::ForgetFailures(_)
-        | Proposal::PutRolloutRules(_)
-        | Proposal::RegisterNode(_)
-        | Proposal::StageBody(_)
-        | Proposal::CreateVersion(_)
-        | Proposal::PutGroup(_)
-        | Proposal::PutRenderedGroup(_)
-        | Proposal::StartRollout(_)
-        | Proposal::DeleteGroup(_)
-        | Proposal::CreateDispatch(_)
-        | Proposal::CancelDispatch(_)
-        | Proposal::ExpireDeliveries(_)
-        | Proposal::PutToken(_)
-        | Proposal::ByOperator(_)
-        | Proposal::NoteWallTime(_)
-        | Proposal::NoteRead(_)
-        | Proposal::CreateToken(_)
-        | Proposal::DeleteToken(_)
-        | Proposal::CreateEnrollmentToken(_)
-        | Proposal::DeleteEnrollmentToken(_)
-        | Proposal::SweepTokens(_)
-        | Proposal::LeaderStart(_)
-        | Proposal::Tick(_)
-        | Proposal::DrainNode(_)
-        | Proposal::LeaveNode(_)
-        | Proposal::AcquireLease(_)
-        | Proposal::ReleaseLease(_)
-        | Proposal::PutPeer(_)
-        | Proposal::CreateJoinToken(_)
-        | Proposal::RedeemJoinToken(_)
-        | Proposal::RemoveNode(_)
-        | Proposal::SetFeatureLevel(_)
-        | Proposal::SetMemberRole(_)
-        | Proposal::TransferLeader(_)
-        | Proposal::NoteProgress(_)
-        | Proposal::NoteBackup(_)
-        | Proposal::NoteClock(_)
-        | Proposal::ChangeBrowserSessions(_)
-        | Proposal::ChangeRegion(_)
-        | Proposal::DeleteJoinToken(_)
-        | Proposal::NoteRollouts(_)
-        | Proposal::NoteSilence(_)
-        | Proposal::SteerRollout(_)
-        | Proposal::DeleteConfiguration(_)
-        | Proposal::UnderLease(_)
-        | Proposal::SetLabels(_)
-        | Proposal::NoteSnapshot(_) => {}
         Proposal::NoteVersionRead(read) => {
             if let Some(existing) = fleet.configurations(None).next() {
                 (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
@@ -407,10 +353,9 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::Retention(Retention::RetireDispatches { dispatches }) => {
             dispatches.extend(fleet.dispatches(None).map(|dispatch| dispatch.id).take(3));
         }
-        Proposal::Retention(_) => {}
-        Proposal::CreateVersionAfter(CreateVersionAfter { newest, version }) => {
-            let existing = fleet.configuration(&version.configuration);
-            *newest = existing.map_or(0, |existing| existing.newest);
+        Proposal::CreateVersion(CreateVersion { configuration, after: Some(newest), .. }) => {
+            *newest = fleet.configuration(configuration).map_or(0, |existing| existing.newest);
         }
+        _ => {}
     }
 }

@@ -9,7 +9,7 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
-use crate::proposal::{ByOperator, PutRolloutRules, SetFeatureLevel};
+use crate::proposal::{ByOperator, PutRolloutRules};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
@@ -18,64 +18,8 @@ type KindCounts = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Initialize(_) => "initialize",
-        Proposal::RegisterNode(_) => "register",
-        Proposal::NodeBatch(_) => "batch",
-        Proposal::StageBody(_) => "stage",
-        Proposal::CreateVersion(_) => "version",
-        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(_) | Proposal::StartRollout(_) => "put group",
-        Proposal::DeleteGroup(_) => "delete group",
-        Proposal::CreateDispatch(_) => "dispatch",
-        Proposal::ExpandDispatch(_) => "expand",
-        Proposal::MoveDispatch(_) => "move dispatch",
-        Proposal::MarkDeliveries(_) => "mark",
-        Proposal::CancelDispatch(_) => "cancel",
-        Proposal::ExpireDeliveries(_) => "expire",
-        Proposal::PutToken(_) => "token",
-        Proposal::ByOperator(ByOperator { proposal, .. }) => kind(proposal),
-        Proposal::NoteWallTime(_) => "wall time",
-        Proposal::TrimAudit(_) => "trim audit",
-        Proposal::NoteRead(_) => "note read",
-        Proposal::SetLabels(_) => "labels",
-        Proposal::ForgetAgent(_) => "forget",
-        Proposal::Retention(_) => "retention",
-        Proposal::CreateVersionAfter(_) => "version after",
-        Proposal::MoveRollout(_) => "move",
-        Proposal::ForgetFailures(_) => "forget failures",
-        Proposal::LiftQuarantine(_) => "lift",
-        Proposal::RevertGroup(_) => "revert",
-        Proposal::PutRolloutRules(_) => "rules",
-        Proposal::CreateToken(_) => "create token",
-        Proposal::DeleteToken(_) => "delete token",
-        Proposal::CreateEnrollmentToken(_) => "create enrollment token",
-        Proposal::DeleteEnrollmentToken(_) => "delete enrollment token",
-        Proposal::SweepTokens(_) => "sweep tokens",
-        Proposal::NoteBackup(_) => "note backup",
-        Proposal::NoteSnapshot(_) => "note snapshot",
-        Proposal::UnderLease(_) => "under lease",
-        Proposal::LeaderStart(_) => "leader start",
-        Proposal::Tick(_) => "tick",
-        Proposal::DrainNode(_) => "drain",
-        Proposal::LeaveNode(_) => "leave",
-        Proposal::AcquireLease(_) => "acquire",
-        Proposal::ReleaseLease(_) => "release",
-        Proposal::PutPeer(_) => "put peer",
-        Proposal::CreateJoinToken(_) => "create join token",
-        Proposal::RedeemJoinToken(_) => "redeem",
-        Proposal::RemoveNode(_) => "remove node",
-        Proposal::SetFeatureLevel(_) => "level",
-        Proposal::SetMemberRole(_) => "role",
-        Proposal::TransferLeader(_) => "transfer",
-        Proposal::NoteProgress(_) => "note progress",
-        Proposal::NoteClock(_) => "note clock",
-        Proposal::NoteVersionRead(_) => "note version read",
-        Proposal::ChangeBrowserSessions(_) => "browser sessions",
-        Proposal::ChangeRegion(_) => "region",
-        Proposal::DeleteJoinToken(_) => "delete join token",
-        Proposal::NoteSilence(_) => "note silence",
-        Proposal::NoteRollouts(_) => "note rollouts",
-        Proposal::SteerRollout(_) => "steer rollout",
-        Proposal::DeleteConfiguration(_) => "delete configuration",
+        Proposal::ByOperator(ByOperator { proposal, .. }) => proposal.name(),
+        _ => proposal.name(),
     }
 }
 
@@ -109,8 +53,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let claims = (0..3).map(|n| claim_described(n, env_update("a"))).collect();
     let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: u64::MAX };
     let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: crate::fleet::FEATURE_LEVEL });
-    let mut proposals = vec![register, level, batch(NODE, Epoch(1), 1, claims), rules];
+    let mut proposals = vec![register, batch(NODE, Epoch(1), 1, claims), rules];
     for n in [1, 2] {
         proposals.push(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
         proposals.push(Proposal::CreateVersion(CreateVersion {
@@ -118,6 +61,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             hash: hash(n),
             files: Vec::new(),
             comment: text.clone(),
+            after: None,
         }));
         proposals.push(Proposal::PutGroup(PutGroup {
             name: text.clone(),
@@ -126,6 +70,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             priority: None,
             assign: Assign::Version { configuration: text.clone(), version: None },
             pace: Some(if n == 1 { Pace::AllAtOnce } else { Pace::SlowStart }),
+            rendered: None,
         }));
     }
     if has_failure {
@@ -136,43 +81,46 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     proposals.into_iter().map(|proposal| stamped(0, None, proposal)).collect()
 }
 
+/// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
+const UNCOUNTED_KINDS: [&str; 6] =
+    ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence", "StartRollout"];
+
 /// The kinds of proposals that can leave an audit record.
 const AUDITED_KINDS: &[&str] = &[
-    "version",
-    "put group",
-    "delete group",
-    "dispatch",
-    "cancel",
-    "token",
-    "create token",
-    "delete token",
-    "browser sessions",
-    "create enrollment token",
-    "delete enrollment token",
-    "note read",
-    "note version read",
-    "delete join token",
-    "labels",
-    "forget",
-    "version after",
-    "lift",
-    "revert",
-    "note snapshot",
-    "create join token",
-    "redeem",
-    "remove node",
-    "level",
-    "role",
-    "transfer",
-    "steer rollout",
-    "delete configuration",
+    "CreateVersion",
+    "PutGroup",
+    "DeleteGroup",
+    "CreateDispatch",
+    "CancelDispatch",
+    "PutToken",
+    "CreateToken",
+    "DeleteToken",
+    "ChangeBrowserSessions",
+    "CreateEnrollmentToken",
+    "DeleteEnrollmentToken",
+    "NoteRead",
+    "NoteVersionRead",
+    "DeleteJoinToken",
+    "SetLabels",
+    "ForgetAgent",
+    "LiftQuarantine",
+    "RevertGroup",
+    "NoteSnapshot",
+    "CreateJoinToken",
+    "RedeemJoinToken",
+    "RemoveNode",
+    "SetFeatureLevel",
+    "SetMemberRole",
+    "TransferLeader",
+    "SteerRollout",
+    "DeleteConfiguration",
     // These two can cause a quarantine.
-    "batch",
-    "move",
+    "NodeBatch",
+    "MoveRollout",
     // Events of the fleet: a rollout ended, or a node failed or returned.
-    "note rollouts",
-    "tick",
-    "register",
+    "NoteRollouts",
+    "Tick",
+    "RegisterNode",
 ];
 
 #[test]
@@ -205,8 +153,8 @@ fn any_log_preserves_the_invariants() {
         panic!("{error}");
     }
     let effective = effective.into_inner().unwrap();
-    // Each kind of proposal that the generator produces must have taken effect.
-    assert_eq!(effective.len(), 54, "kinds that took effect: {effective:?}");
+    let missing: BTreeSet<_> = Proposal::NAMES.iter().copied().filter(|name| !effective.contains_key(name)).collect();
+    assert_eq!(missing, UNCOUNTED_KINDS.into(), "kinds that never took effect");
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
     let audited = audited.into_inner().unwrap();
     let kinds: BTreeSet<_> = audited.keys().copied().collect();

@@ -4,7 +4,7 @@
 
 use super::model::CheckedLog;
 use super::*;
-use crate::fleet::{Restore, SCALE_LEVEL};
+use crate::fleet::Restore;
 use crate::outcome::{RegionRejection, Rejection};
 use crate::proposal::{ChangeRegion, Initialize, ProposerKind, RegionStep};
 use crate::records::{Grant, Invitation, Region, Regions, Roster};
@@ -54,7 +54,6 @@ impl Cluster {
     fn change(&mut self, name: &str, step: RegionStep) -> Result<(), Rejection> {
         let change = ChangeRegion { name: name.into(), own_name: Some(self.own_name.into()), step };
         let mut proposal = Proposal::ChangeRegion(Box::new(change));
-        assert_eq!(proposal.level(), SCALE_LEVEL);
         if proposal.proposer() == ProposerKind::Operator {
             proposal = proposal.by_operator("".into());
         }

@@ -4,7 +4,7 @@ use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 use crate::outcome::Rejection;
-use crate::proposal::{CancelDispatch, CreateVersionAfter, ExpandDispatch, ExpireDeliveries, ForgetAgent};
+use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries, ForgetAgent};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason};
 use crate::rows::RowKey;
 
@@ -182,6 +182,7 @@ fn create_large_version(log: &mut Log, name: &str, n: u16, parts: u16) {
         hash: ConfigHash(digest),
         files: Vec::new(),
         comment: "".into(),
+        after: None,
     }));
     assert!(matches!(outcome, Outcome::Version { created: true, .. }), "{outcome:?}");
 }
@@ -298,14 +299,12 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
     let mut log = Log::with_node();
     let create_after = |log: &mut Log, newest, n: u8| {
         log.outcome(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
-        log.outcome(Proposal::CreateVersionAfter(CreateVersionAfter {
-            newest,
-            version: CreateVersion {
-                configuration: "edge".into(),
-                hash: hash(n),
-                files: Vec::new(),
-                comment: "".into(),
-            },
+        log.outcome(Proposal::CreateVersion(CreateVersion {
+            configuration: "edge".into(),
+            hash: hash(n),
+            files: Vec::new(),
+            comment: "".into(),
+            after: Some(newest),
         }))
     };
     let refused = |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });

@@ -22,6 +22,7 @@ pub(super) fn settled_log() -> Log {
         log.add_version("edge", n);
     }
     assign_version(&mut log, 1, Pace::AllAtOnce);
+    super::rollout_records::note_confirmed(&mut log, 4, true);
     log.time_ms = 1_000_000;
     log
 }
@@ -35,6 +36,7 @@ pub(super) fn assign_version(log: &mut Log, version: u32, pace: Pace) {
         priority: None,
         assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
         pace: Some(pace),
+        rendered: None,
     }));
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
@@ -80,7 +82,7 @@ pub(super) fn step_proposal(log: &Log, to: RolloutMove) -> Proposal {
 
 /// Returns the step that offers the next version to all four agents.
 pub(super) fn full_batch() -> RolloutMove {
-    RolloutMove::Window { threshold: u64::MAX, size: 4 }
+    RolloutMove::Batch { threshold: u64::MAX, size: 4 }
 }
 
 pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
@@ -113,7 +115,7 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     let outcome = log.outcome(stale);
     assert_eq!(outcome, Outcome::Rejected(Rejection::StaleRollout("g".into())));
-    let shrink = RolloutMove::Window { threshold: 5, size: 1 };
+    let shrink = RolloutMove::Batch { threshold: 5, size: 1 };
     let shrink = step_proposal(&log, shrink);
     assert!(matches!(log.outcome(shrink), Outcome::Rejected(_)), "the threshold only grows");
     apply_step(&mut log, RolloutMove::Settle);

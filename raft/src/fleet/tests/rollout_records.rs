@@ -6,32 +6,23 @@ use super::rollout::{
     apply_step, assign_version, desired_versions, full_batch, report_config_status, revert, settled_log, step_proposal,
 };
 use super::*;
-use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
 use crate::outcome::Rejection;
 use crate::proposal::{
     DeleteConfiguration, DeleteGroup, LiftQuarantine, NoteRollouts, RolloutCommand, RolloutMove, RolloutNote,
-    SetFeatureLevel, SteerRollout,
+    SteerRollout,
 };
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
-
-/// Like `settled_log`, but at a feature level at which rollouts are recorded.
-fn log_with_records() -> Log {
-    let mut log = settled_log();
-    let level = FEATURE_LEVEL;
-    assert_eq!(log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level })), Outcome::Done);
-    log
-}
 
 fn newest_record(log: &Log) -> RolloutRecord {
     let mut records = log.fleet.rollout_records(None);
     (**records.next().unwrap()).clone()
 }
 
-/// Returns the states of all recorded rollouts, newest first.
+/// Returns the states of the recorded rollouts, newest first, except for the one that `settled_log` has completed.
 fn states(log: &Log) -> Vec<RolloutState> {
     let records = log.fleet.rollout_records(None);
-    records.map(|record| record.state).collect()
+    records.filter(|record| record.from.is_some() || record.to.version != 1).map(|record| record.state).collect()
 }
 
 /// Applies an operator's command to the newest rollout.
@@ -51,7 +42,7 @@ fn note_end(log: &mut Log) {
 }
 
 /// Records how many of four agents have confirmed.
-fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
+pub(super) fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
     let record = newest_record(log);
     let counts = RolloutCounts { agents: 4, confirmed, ..RolloutCounts::default() };
     let note = RolloutNote { rollout: record.id, seen: record.state, counts, is_over, stages: Vec::new() };
@@ -59,15 +50,8 @@ fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
 }
 
 #[test]
-fn rollouts_are_not_recorded_at_a_low_feature_level() {
-    let mut log = settled_log();
-    assign_version(&mut log, 2, Pace::SlowStart);
-    assert!(states(&log).is_empty());
-}
-
-#[test]
 fn each_change_of_the_target_version_starts_one_rollout() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 1, Pace::AllAtOnce);
     assert!(states(&log).is_empty(), "the group already runs this version");
     assign_version(&mut log, 2, Pace::SlowStart);
@@ -93,7 +77,7 @@ fn each_change_of_the_target_version_starts_one_rollout() {
 
 #[test]
 fn a_rollout_succeeds_when_it_has_settled_and_finished() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     note_end(&mut log);
@@ -115,7 +99,7 @@ fn a_superseded_rollout_counts_as_succeeded_if_it_settled_and_all_agents_confirm
         (Pace::AllAtOnce, 3, RolloutState::Replaced),
         (Pace::SlowStart, 4, RolloutState::Replaced),
     ] {
-        let mut log = log_with_records();
+        let mut log = settled_log();
         assign_version(&mut log, 2, pace);
         note_confirmed(&mut log, confirmed, false);
         assign_version(&mut log, 3, pace);
@@ -125,7 +109,7 @@ fn a_superseded_rollout_counts_as_succeeded_if_it_settled_and_all_agents_confirm
 
 #[test]
 fn a_rolled_back_rollout_keeps_its_failures() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     note_progress(&mut log);
@@ -154,7 +138,7 @@ fn a_rolled_back_rollout_keeps_its_failures() {
 
 #[test]
 fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     report_config_status(&mut log, 2, 2, ConfigStatus::Applying);
@@ -179,7 +163,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
 fn a_rollback_and_a_revert_end_the_same_rollout() {
     for uses_revert in [true, false] {
         for has_settled in [true, false] {
-            let mut log = log_with_records();
+            let mut log = settled_log();
             assign_version(&mut log, 2, Pace::SlowStart);
             apply_step(&mut log, full_batch());
             if has_settled {
@@ -195,7 +179,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
             assert_eq!(&*newest_record(&log).reason, "rolled back by somebody");
         }
     }
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     note_end(&mut log);
     log.outcome(revert());
@@ -206,7 +190,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
 
 #[test]
 fn old_or_excess_rollouts_are_removed() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assign_version(&mut log, 3, Pace::AllAtOnce);
     log.time_ms += ROLLOUT_KEPT_MS;
@@ -222,7 +206,7 @@ fn old_or_excess_rollouts_are_removed() {
 
 #[test]
 fn a_configuration_can_be_removed_unless_a_group_uses_it() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     let delete = || Proposal::DeleteConfiguration(DeleteConfiguration { name: "edge".into() });
     let in_use = Rejection::ConfigurationInUse { configuration: "edge".into(), group: "g".into() };
     assert_eq!(log.outcome(delete()), Outcome::Rejected(in_use));
@@ -236,7 +220,7 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
 
 #[test]
 fn only_the_named_agents_are_in_the_first_batch() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::SlowStart);
     let first_batch = |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
     apply_step(&mut log, first_batch(&[3, 1]));
@@ -247,7 +231,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
     let too_many = log.outcome(step_proposal(&log, first_batch(&[1; 81])));
     assert!(matches!(too_many, Outcome::Rejected(Rejection::TooLarge(_))));
 
-    apply_step(&mut log, RolloutMove::Window { threshold: 2, size: 2 });
+    apply_step(&mut log, RolloutMove::Batch { threshold: 2, size: 2 });
     let late = log.outcome(step_proposal(&log, first_batch(&[3])));
     assert!(matches!(late, Outcome::Rejected(Rejection::StaleRollout(_))));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
@@ -255,7 +239,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
 
 #[test]
 fn resuming_removes_disconnected_agents_from_the_first_batch() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));
     steer(&mut log, RolloutCommand::Pause);

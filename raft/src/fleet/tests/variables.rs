@@ -6,13 +6,9 @@ use proptest::prelude::*;
 
 use super::model::CheckedLog;
 use super::*;
-use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::VARIABLES_BYTES_MAX;
 use crate::outcome::Rejection;
-use crate::proposal::{
-    DeleteGroup, LiftQuarantine, MoveRollout, PutRenderedGroup, PutRolloutRules, Rendered, RevertGroup, RolloutMove,
-    SetFeatureLevel,
-};
+use crate::proposal::{DeleteGroup, LiftQuarantine, MoveRollout, PutRolloutRules, Rendered, RevertGroup, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
 use crate::rows::{Row, RowKey};
 
@@ -32,6 +28,7 @@ fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
         priority: None,
         assign: Assign::Version { configuration: "edge".into(), version: Some(version.into()) },
         pace: Some(pace),
+        rendered: None,
     };
     let rendered = Rendered {
         values: values(value),
@@ -48,7 +45,7 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
     let mut put_with = |change: fn(&mut Rendered)| {
         let (group, mut rendered) = assignment(1, 1, Pace::AllAtOnce);
         change(&mut rendered);
-        log.outcome(Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered }))
+        log.outcome(Proposal::PutGroup(PutGroup { rendered: Some(rendered), ..group }))
     };
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
     assert_eq!(put_with(|input| input.hashes = None), outdated);
@@ -72,7 +69,6 @@ fn log_with_two_versions() -> CheckedLog {
             opamp_address: text.clone(),
             admin_address: text.clone(),
         }),
-        Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
         Proposal::PutRolloutRules(PutRolloutRules { rules }),
         batch(NODE, Epoch(1), 1, vec![claim_described(0, env_update("a"))]),
     ];
@@ -84,6 +80,7 @@ fn log_with_two_versions() -> CheckedLog {
             hash,
             files: Vec::new(),
             comment: text.clone(),
+            after: None,
         }));
     }
     let mut checked = CheckedLog::default();
@@ -99,7 +96,7 @@ fn proposal_for_step(fleet: &Fleet, batch_count: &mut u64, (kind, version, value
     let pace = if kind < 2 { Pace::SlowStart } else { Pace::AllAtOnce };
     let (group, rendered) = assignment(version, value, pace);
     let proposal = match kind {
-        0..4 => Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered }),
+        0..4 => Proposal::PutGroup(PutGroup { rendered: Some(rendered), ..group }),
         4 => Proposal::PutGroup(PutGroup { assign: Assign::Keep, priority: Some(value.into()), ..group }),
         5 => Proposal::PutGroup(PutGroup { assign: Assign::Nothing, ..group }),
         6 => Proposal::RevertGroup(RevertGroup { name, revision }),

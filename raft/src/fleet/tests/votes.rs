@@ -5,9 +5,8 @@
 //! their own.
 
 use super::*;
-use crate::fleet::SAFETY_LEVEL;
 use crate::fleet::limits::FAILURES_MAX;
-use crate::proposal::{CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove, SetFeatureLevel};
+use crate::proposal::{CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutRules};
 
 /// Returns a log in which the group `g` has started a rollout of version 2.
@@ -17,9 +16,6 @@ use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutR
 fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    for level in 2..=SAFETY_LEVEL {
-        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
-    }
     let label = (Arc::from("env"), Arc::from("prod"));
     for (id, labels) in [("prod", vec![label]), ("other", vec![]), ("third", vec![])] {
         let token = EnrollmentToken {
@@ -49,6 +45,7 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             priority: None,
             assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
             pace: Some(pace),
+            rendered: None,
         }));
         assert!(matches!(put, Outcome::Group { .. }), "{put:?}");
     }

@@ -10,7 +10,7 @@ use crate::effect::Effect;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
 use crate::fleet::retention::never_configured;
-use crate::fleet::{Fleet, SAFETY_LEVEL, first};
+use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
 use crate::records::{Enrollment, EnrollmentToken};
@@ -181,8 +181,8 @@ impl Fleet {
                 return;
             }
             let binding = self.take_enrollment(cx, agent);
-            // From `SAFETY_LEVEL` on, a placeholder enrollment records which labels came from the revoked token.
-            let keeps_labels = self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
+            // A placeholder enrollment records which labels came from the revoked token.
+            let keeps_labels = self.agent_record(agent).is_some();
             if let Some(binding) = binding.filter(|binding| keeps_labels && !binding.labels.is_empty()) {
                 let binding = Enrollment { token: NO_TOKEN.into(), ..Arc::unwrap_or_clone(binding) };
                 self.put_enrollment(cx, binding);

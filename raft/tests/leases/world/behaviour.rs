@@ -1,7 +1,7 @@
 //! The behaviour of a node: it renews its lease, claims unowned resources, writes, and releases resources.
 
 use ampora_raft::ids::{Epoch, Fence};
-use ampora_raft::proposal::{AcquireLease, NoteWallTime, Proposal, RegisterNode, ReleaseLease, SessionOp};
+use ampora_raft::proposal::{AcquireLease, NoteClock, Proposal, RegisterNode, ReleaseLease, SessionOp};
 use ampora_raft::records::{ReleaseReason, Transport};
 
 use super::{AGENTS, DisabledRule, FAULTS_END_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid};
@@ -78,7 +78,12 @@ impl World {
             let agent = self.fleet.agent_record(uid(*n));
             agent.is_none_or(|agent| !self.fleet.session_valid(agent))
         });
-        let claims = unowned.map(|n| SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::WebSocket });
+        let claims = unowned.map(|n| SessionOp::Claim {
+            uid: uid(n),
+            expect: None,
+            transport: Transport::WebSocket,
+            first: None,
+        });
         let claims: Vec<_> = claims.collect();
         if !claims.is_empty() {
             self.send(node_index, Message::Claim(node_index, epoch, claims));
@@ -110,7 +115,7 @@ impl World {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
                 // Only the fence matters, so an arbitrary proposal serves as the write.
-                let write = Proposal::NoteWallTime(NoteWallTime { begins: false });
+                let write = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
                 let write = if self.disabled_rule == DisabledRule::Fences {
                     write
                 } else {

@@ -18,7 +18,7 @@ use ampora_base::tasks::heavy;
 use ampora_base::telemetry::names;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::consensus::RowStore;
-use ampora_raft::fleet::{Fleet, SCALE_LEVEL};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{NoteBackup, Proposal};
 use ampora_raft::records::LastBackup;
@@ -110,11 +110,6 @@ impl BackupDuty {
     ) -> anyhow::Result<()> {
         let server = lease.server();
         let (view, wall_ms) = (server.consensus.view(), server.clock.wall_ms());
-        // Below this feature level, the log cannot record a backup.
-        ensure!(
-            view.fleet.meta().feature_level >= SCALE_LEVEL,
-            "the schedule starts after `ampora cluster finalize-upgrade`"
-        );
         // The prefix contains the lineage, so that a new cluster (such as an empty one after the loss of all disks)
         // cannot delete its predecessor's backups.
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::FORGET_MAX;
-use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove, StageMove};
@@ -239,9 +239,7 @@ fn failures_to_count(
     unhealthy.truncate(FORGET_MAX);
     let is_gate_exceeded = fleet.exceeded_gate(group, candidate, members).is_some();
     let is_due = is_gate_exceeded || !unhealthy.is_empty();
-    // Older feature levels have no `Count` step.
-    let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
-    (is_due && is_supported).then_some(RolloutMove::Count { unhealthy, members })
+    is_due.then_some(RolloutMove::Count { unhealthy, members })
 }
 
 /// Returns the agents that a step covers and that failed with the same version in an earlier rollout.
@@ -255,7 +253,7 @@ fn retried_agents(open: Option<&RolloutRecord>, census: &Census, to: &RolloutMov
         added.extend(agents.iter().map(|agent| agent.uid));
     }
     let covered = census.earlier_failures.iter().filter(|(placement, uid)| match to {
-        RolloutMove::Window { threshold, .. } => placement < threshold,
+        RolloutMove::Batch { threshold, .. } => placement < threshold,
         RolloutMove::FirstBatch(agents) => agents.contains(uid),
         RolloutMove::Stage(_) => added.contains(uid),
         RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,

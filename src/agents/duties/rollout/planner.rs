@@ -131,8 +131,8 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         return first_batch_of(&[polled, not_polled].concat()[..batch_size]);
     }
     match decision {
-        Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => wait(None, true),
-        Decision::Move(RolloutMove::Window { size, .. }) => {
+        Decision::Move(RolloutMove::Batch { .. }) if covered >= FIRST_BATCH_MAX => wait(None, true),
+        Decision::Move(RolloutMove::Batch { size, .. }) => {
             first_batch_of(&input.members[..FIRST_BATCH_MAX.min(size as usize)])
         }
         Decision::Move(_) | Decision::Wait { .. } => decision,
@@ -180,7 +180,7 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
             return wait(Some(pause_until_ms), true);
         }
     }
-    Decision::Move(RolloutMove::Window {
+    Decision::Move(RolloutMove::Batch {
         threshold: input.members[target - 1].placement.saturating_add(1),
         size: u32::try_from(target).unwrap_or(u32::MAX),
     })

@@ -1,7 +1,6 @@
 //! Tests of the activity list for each role.
 
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::proposal::{Proposal, PutRolloutRules, SetFeatureLevel};
+use ampora_raft::proposal::{Proposal, PutRolloutRules};
 use ampora_raft::records::{ConfigStatus, RolloutRules};
 use http::Method;
 use serde_json::{Value, json};
@@ -31,8 +30,6 @@ async fn put_group(app: &TestApp, body: &Value) {
 /// Creates a group whose version is quarantined after it failed on the only member.
 async fn app_with_quarantine() -> TestApp {
     let app = TestApp::new();
-    let level = FEATURE_LEVEL;
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
     app.apply(Proposal::PutRolloutRules(PutRolloutRules {
         rules: RolloutRules { quarantine_failures: 1, ..RolloutRules::default() },
     }));

@@ -12,7 +12,6 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::http::backend::Backend;
-use crate::http::settings::Settings;
 use crate::testing::TestApp;
 use crate::testing::live::encoded;
 
@@ -23,7 +22,7 @@ fn uid(number: u128) -> InstanceUid {
 /// Creates six agents and assigns `edge@1` to the first four. Agent 1 has applied it, 2 failed to apply it, 3 is
 /// unhealthy, 4 is disconnected, 5 is stale, and 6 has a label named `state`.
 async fn app_with_agents() -> TestApp {
-    let app = TestApp::upgraded(Settings::default());
+    let app = TestApp::new();
     for (number, env) in (1..).zip(["prod", "prod", "prod", "prod", "pro"]) {
         app.add_agent(number, &[("env", env)]);
     }

@@ -170,7 +170,7 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
 
 #[tokio::test]
 async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
-    let app = TestApp::upgraded(Default::default());
+    let app = TestApp::with(Default::default());
     let uid = app.add_agent(1, &[]);
     app.report_silence(uid, false);
     forget(&app, uid, "a").await.problem(409, "agent_connected");

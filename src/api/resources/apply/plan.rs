@@ -7,9 +7,7 @@ use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Rejection;
-use ampora_raft::proposal::{
-    Assign, CreateVersion, CreateVersionAfter, DeleteConfiguration, DeleteGroup, Origin, Proposal,
-};
+use ampora_raft::proposal::{Assign, CreateVersion, DeleteConfiguration, DeleteGroup, Origin, Proposal};
 use ampora_raft::records::Pace;
 
 use super::ApplyRequest;
@@ -127,7 +125,7 @@ impl Planner<'_> {
     /// Applies proposals to `after`, the copy of the fleet.
     fn simulate_step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<ApplyStep, Problem> {
         for proposal in &proposals {
-            if proposal.level() > self.before.meta().feature_level.max(1) {
+            if self.before.check_level(proposal).is_err() {
                 let detail = "this change needs `ampora cluster finalize-upgrade`";
                 return Err(Problem::new(Code::Unavailable, detail));
             }
@@ -168,9 +166,14 @@ impl Planner<'_> {
         placeholders::reject_redacted(self.api, &name, &files).await?;
         let hash = ConfigHash(config::hash(&files));
         let mut proposals = staging_proposals(hash, &files)?;
-        let version =
-            CreateVersion { configuration: name, hash, files: file_metadata(&files), comment: comment.into() };
-        proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter { newest, version }));
+        let version = CreateVersion {
+            configuration: name,
+            hash,
+            files: file_metadata(&files),
+            comment: comment.into(),
+            after: Some(newest),
+        };
+        proposals.push(Proposal::CreateVersion(version));
         self.files.insert(hash, files);
         self.simulate_step(change, proposals).map(Some)
     }

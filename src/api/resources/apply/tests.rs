@@ -1,7 +1,5 @@
 //! Tests of `POST /apply`. `tests/cli/directory.rs` covers files and their errors.
 
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::proposal::{Proposal, SetFeatureLevel};
 use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
@@ -31,7 +29,6 @@ fn field_of_changes(result: &Value, field: &str) -> Vec<Value> {
 /// `debug`. Also returns the request body that created the groups.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     let components = Some(app.store_json(json!({"exporters": {"components": {"debug": {}}}})));
     for (number, env) in [(1, "a"), (2, "b")] {
         let uid = app.add_agent(number, &[("env", env)]);

@@ -1,6 +1,6 @@
 //! Tests of audit records, filters, pagination and tamper detection.
 
-use ampora_raft::proposal::{NoteWallTime, Proposal, TrimAudit};
+use ampora_raft::proposal::{NoteClock, Proposal, TrimAudit};
 use ampora_raft::records::{AgentUpdate, Health, Role};
 use http::Method;
 use serde_json::{Value, json};
@@ -219,13 +219,13 @@ async fn downtime_counts_toward_token_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
     // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
-    let new_leader = || Proposal::NoteWallTime(NoteWallTime { begins: true });
-    app.apply(new_leader());
+    let new_leader = |wall_ms| Proposal::NoteClock(NoteClock { begins: true, wall_ms });
+    app.apply(new_leader(WALL_MS));
     app.add_token("short", Role::Viewer, Some(5_000 + HOUR_MS));
     let request = || app.request(Method::GET, "/api/v1/groups").role("short").send();
     assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);
     assert_eq!(request().await.status, 200, "wall time alone does not expire a token");
-    app.apply(new_leader());
+    app.apply(new_leader(WALL_MS + HOUR_MS));
     request().await.problem(401, "unauthenticated");
 }

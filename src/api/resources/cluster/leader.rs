@@ -2,7 +2,7 @@
 //!
 //! An upgrade is finalized by raising the feature level, which enables features that all nodes must support.
 
-use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
+use ampora_raft::fleet::first_version;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, SetFeatureLevel, TransferLeader};
@@ -13,7 +13,7 @@ use axum::Json;
 use axum::extract::State;
 use serde_json::json;
 
-use super::members::{current_voters, require_member, stored_result, stores_roles_in_log};
+use super::members::{current_voters, require_member, stored_result};
 use crate::Api;
 use crate::http::backend::{MemberStep, RaftStatus, View};
 use crate::http::extract::{QueryParams, WriteRequest};
@@ -44,17 +44,14 @@ async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Le
         check_transfer(&view, &status, target)?;
     }
     let mut must_transfer = target.is_none() || target != status.leader;
-    if stores_roles_in_log(&view) {
-        let proposal =
-            Proposal::TransferLeader(TransferLeader { before: status.leader, to: target, term: status.term });
-        let committed = write.propose(&api, proposal).await?;
-        let Outcome::LeaderAsked { term } = committed.outcome else {
-            return Err(outcome_error(committed.outcome));
-        };
-        // `term` is the term of the first attempt. A repeated request retries the transfer only if no election has
-        // happened since.
-        must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
-    }
+    let proposal = Proposal::TransferLeader(TransferLeader { before: status.leader, to: target, term: status.term });
+    let committed = write.propose(&api, proposal).await?;
+    let Outcome::LeaderAsked { term } = committed.outcome else {
+        return Err(outcome_error(committed.outcome));
+    };
+    // `term` is the term of the first attempt. A repeated request retries the transfer only if no election has
+    // happened since.
+    must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
     if must_transfer {
         api.backend.change_membership(MemberStep::TransferLeadership(target)).await?;
     }
@@ -78,8 +75,7 @@ async fn finalize(
 ) -> Result<Json<FeatureLevel>, Problem> {
     let form: NewFeatureLevel = write.json()?;
     let view = api.backend.view();
-    let lowest_peer_level = view.fleet.peers().map(|peer| peer.level).min();
-    let max_level = lowest_peer_level.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
+    let max_level = view.fleet.supported_level();
     let level = form.level.unwrap_or(max_level);
     let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
     // A node that is down may restart with an older version than the one that it announced.
@@ -99,17 +95,17 @@ async fn finalize(
         let text = format!("the level must be between {previous_level} and {max_level}");
         return Err(Problem::new(Code::LevelRefused, text));
     }
-    let first_release = first_version(level).filter(|_| level > previous_level);
     Ok(Json(FeatureLevel {
         feature_level: level,
         previous_level,
-        irreversible: first_release.map(consequences).unwrap_or_default(),
+        irreversible: if level > previous_level { consequences(level) } else { Vec::new() },
         dry_run,
     }))
 }
 
-/// Describes the consequences of raising the feature level. `version` is the first release that supports the new level.
-fn consequences(version: &str) -> Vec<String> {
+/// Describes the consequences of raising the feature level to `level`.
+fn consequences(level: u16) -> Vec<String> {
+    let version = first_version(level).unwrap_or("the new version");
     vec![
         format!("Versions before {version} can neither open the data directories nor join."),
         format!("Later backups can only be restored with {version} or later."),

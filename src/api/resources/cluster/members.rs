@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_cluster::quorum::Voters;
-use ampora_raft::fleet::MEMBERS_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, RemoveNode, SetMemberRole};
@@ -18,7 +17,7 @@ use serde_json::json;
 
 use super::member_ids;
 use crate::Api;
-use crate::http::backend::{MemberStep, RaftStatus, View};
+use crate::http::backend::{RaftStatus, View};
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
@@ -64,10 +63,6 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
         require_member(&view, &status, node)?;
         is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
-    if !stores_roles_in_log(&view) {
-        set_role_directly(&api, &status, node, role).await?;
-        return Ok((StatusCode::OK, Json(membership(&api.backend.status()))));
-    }
     let before = role_of(&status, node);
     let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     let committed = write.propose(&api, proposal).await?;
@@ -110,20 +105,6 @@ fn check_role_change(
     Ok(voters.live.contains(&node))
 }
 
-/// Changes a role directly, without an audit record, while the feature level is too low to store
-/// roles in the log.
-async fn set_role_directly(api: &Api, status: &RaftStatus, node: NodeId, role: MemberRole) -> Result<(), Problem> {
-    if role_of(status, node) == role {
-        return Ok(());
-    }
-    let mut new_voters: BTreeSet<NodeId> = status.voters.iter().copied().collect();
-    match role {
-        MemberRole::Voter => new_voters.insert(node),
-        MemberRole::Learner => new_voters.remove(&node),
-    };
-    change_voters(api, status, node, new_voters).await
-}
-
 /// Demotes the node if it is a voter, then removes it.
 async fn remove(
     State(api): State<Api>,
@@ -154,11 +135,7 @@ async fn remove(
 ///
 /// The demotion has its own audit record, and stays in effect if the removal fails.
 async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
-    let (view, status) = (api.backend.view(), api.backend.status());
-    let role = MemberRole::Learner;
-    if !stores_roles_in_log(&view) {
-        return set_role_directly(api, &status, node, role).await;
-    }
+    let (status, role) = (api.backend.status(), MemberRole::Learner);
     let before = role_of(&status, node);
     let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     let audited = proposal.by_operator(write.client.0.to_string().into());
@@ -171,24 +148,6 @@ async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) ->
     }
     let detail = format_args!("node {node} has not stopped voting yet: retry the request");
     Err(Problem::new(Code::OutcomeUnknown, detail))
-}
-
-/// Changes the voters. If the leader is being demoted, it transfers leadership first.
-async fn change_voters(
-    api: &Api,
-    status: &RaftStatus,
-    node: NodeId,
-    new_voters: BTreeSet<NodeId>,
-) -> Result<(), Problem> {
-    if status.leader == Some(node) && !new_voters.contains(&node) {
-        api.backend.change_membership(MemberStep::TransferLeadership(None)).await?;
-    }
-    Ok(api.backend.change_membership(MemberStep::SetVoters(new_voters)).await?)
-}
-
-/// Returns whether the feature level supports recording member roles in the log.
-pub(super) fn stores_roles_in_log(view: &View) -> bool {
-    view.fleet.meta().feature_level >= MEMBERS_LEVEL
 }
 
 /// Returns whether a request is a replay, which gets its original outcome without validation.

@@ -1,6 +1,7 @@
 //! Tests of the cluster endpoints.
 
 use ampora_cluster::token::DecodedJoinToken;
+use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::{LeaveNode, Proposal, SessionOp};
 use ampora_raft::records::{ConfigStatus, Transport};
@@ -146,17 +147,6 @@ async fn removal_demotes_the_node_and_then_deletes_its_record() {
 }
 
 #[tokio::test]
-async fn a_leader_transfers_leadership_before_it_is_demoted() {
-    let app = TestApp::new();
-    // At a low feature level, roles are not stored in the log, so the handler performs the membership steps itself.
-    app.add_members_before_upgrade(3, 0);
-    app.post_cluster("/members", json!({"node_id": 1, "role": "learner"})).await.ok(200);
-    let voters = [NodeId(2), NodeId(3)].into();
-    assert_eq!(app.membership_steps(), [MemberStep::TransferLeadership(None), MemberStep::SetVoters(voters)]);
-    assert_eq!(app.audit_count("node.demote").await, 0);
-}
-
-#[tokio::test]
 async fn the_number_of_voters_stays_odd() {
     let app = TestApp::new();
     app.add_members(1, 1);
@@ -218,16 +208,20 @@ async fn only_a_standalone_node_can_join_and_existing_data_requires_the_discard_
 async fn feature_level_cannot_decrease_or_exceed_the_supported_level() {
     let app = TestApp::new();
     app.add_members(2, 0);
-    let level = app.post_cluster("/feature-level", json!({})).await.ok(200)["feature_level"].clone();
-    assert_eq!(level, ampora_raft::fleet::FEATURE_LEVEL);
-    app.post_cluster("/feature-level", json!({"level": 999})).await.problem(409, "level_refused");
-    app.post_cluster("/feature-level", json!({"level": 1})).await.problem(409, "level_refused");
+    let finalize = async |body| app.post_cluster("/feature-level", body).await;
+    app.upgrade_node(1);
+    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], FEATURE_LEVEL);
+    finalize(json!({"level": FEATURE_LEVEL + 1})).await.problem(409, "level_refused");
+    app.upgrade_node(2);
+    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], FEATURE_LEVEL + 1);
+    finalize(json!({"level": FEATURE_LEVEL})).await.problem(409, "level_refused");
 }
 
 #[tokio::test]
 async fn finalizing_lists_its_consequences_and_requires_all_nodes_to_be_live() {
     let app = TestApp::new();
-    app.add_members_before_upgrade(3, 0);
+    app.add_members(3, 0);
+    (1..=3).for_each(|node| app.upgrade_node(node));
     let old_level = app.get("/cluster").await.ok(200)["feature_level"].clone();
     let plan = app.post_cluster("/feature-level?dry_run=true", json!({})).await.ok(200);
     assert!(plan["irreversible"].to_string().contains("Versions before"), "{plan}");
@@ -241,7 +235,12 @@ async fn agents_without_a_description_are_not_counted() {
     let app = TestApp::new();
     app.add_agent(1, &[]);
     let before = app.get("/cluster").await.ok(200);
-    app.batch(SessionOp::Claim { uid: InstanceUid::from_u128(2), expect: None, transport: Transport::WebSocket });
+    app.batch(SessionOp::Claim {
+        uid: InstanceUid::from_u128(2),
+        expect: None,
+        transport: Transport::WebSocket,
+        first: None,
+    });
     let after = app.get("/cluster").await.ok(200);
     assert_eq!(after["agents_by_state"], before["agents_by_state"]);
 }

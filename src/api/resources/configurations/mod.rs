@@ -26,7 +26,7 @@ use ampora_live::index::AgentIndex;
 use ampora_proto::config::{self, Files};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateVersion, CreateVersionAfter, NoteVersionRead, Proposal, StageBody};
+use ampora_raft::proposal::{CreateVersion, NoteVersionRead, Proposal, StageBody};
 use ampora_raft::records::{Configuration, FileMeta, Rendering, Role, Version};
 use axum::Json;
 use axum::extract::State;
@@ -317,16 +317,10 @@ pub(crate) async fn create(
         hash,
         files: file_metadata(&files),
         comment: Arc::from(comment),
-    };
-    let proposal = match expected_newest {
-        None => Proposal::CreateVersion(version),
         // An out-of-range `If-Match` value never matches the newest version.
-        Some(newest) => Proposal::CreateVersionAfter(CreateVersionAfter {
-            newest: u32::try_from(newest).unwrap_or(u32::MAX),
-            version,
-        }),
+        after: expected_newest.map(|newest| u32::try_from(newest).unwrap_or(u32::MAX)),
     };
-    let committed = write.propose(&api, proposal).await?;
+    let committed = write.propose(&api, Proposal::CreateVersion(version)).await?;
     let Outcome::Version { version, created } = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };

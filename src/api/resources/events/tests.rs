@@ -92,7 +92,7 @@ async fn delete(app: &TestApp, path: &str) {
 
 /// Returns two nodes with the same log, each of which has published its first state.
 async fn two_nodes() -> (TestApp, TestApp) {
-    let a = TestApp::upgraded(Settings::default());
+    let a = TestApp::new();
     let b = TestApp::with_backend(&a.memory, Settings::default());
     a.add_agent(99, &[]);
     publish(&a).await;
@@ -119,7 +119,7 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
 
 #[tokio::test]
 async fn each_kind_of_resource_produces_events() {
-    let app = TestApp::upgraded(Settings::default());
+    let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
     let mut client = Client::open(&app, "").await;
     let mut deliveries = Client::open(&app, "kinds=dispatch.*&dispatch=1").await;
@@ -265,7 +265,7 @@ async fn a_stream_is_kept_alive_and_ends_when_its_token_is_revoked() {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_user_signs_out() {
-    let app = TestApp::upgraded(Settings::default());
+    let app = TestApp::new();
     let session = |method| app.request(method, "/api/v1/session").header("sec-fetch-site", "same-origin");
     let signed_in = session(Method::POST).json(&json!({"token": "amp_viewer"})).send().await;
     let (cookie, _) = signed_in.header("set-cookie").split_once(';').unwrap();

@@ -198,7 +198,7 @@ impl PutGroupBody {
             Some(None) => Assign::Nothing,
             Some(Some(version)) => Assign::Version { configuration: Arc::from(version.name), version: version.version },
         };
-        let group = PutGroup { name, revision, selector, priority: self.priority, assign, pace };
+        let group = PutGroup { name, revision, selector, priority: self.priority, assign, pace, rendered: None };
         Ok(GroupChange { group, variables: self.variables })
     }
 }

@@ -61,6 +61,7 @@ impl PreviewQuery {
             priority: self.priority,
             assign: self.configuration.as_deref().map_or(Ok(Assign::Keep), parse_assignment)?,
             pace: (!exists).then_some(Pace::SlowStart),
+            rendered: None,
         }))
     }
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use ampora_base::tasks::heavy;
 use ampora_collector::variables::{self, VariableError};
 use ampora_proto::config::{self, Files};
-use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, PutRenderedGroup, Rendered};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
 use ampora_raft::records::{Variables, VersionRef};
 use ampora_view::redact::REPLACEMENT;
 
@@ -59,7 +59,7 @@ impl GroupChange {
         fleet: &Fleet,
         preloaded: &BTreeMap<ConfigHash, Files>,
     ) -> Result<PreparedChange, Problem> {
-        let GroupChange { group, variables } = self;
+        let GroupChange { mut group, variables } = self;
         // Whether the request replaces the group's variables, rather than keeping the stored ones.
         let sets_values = variables.is_some();
         let needs_rendering = sets_values || matches!(group.assign, Assign::Version { .. });
@@ -82,16 +82,8 @@ impl GroupChange {
                 new_files = Some((VersionRef { hash, ..version }, files));
             }
         }
-        // `SAFETY_LEVEL` is the feature level that introduced `PutRenderedGroup`. Until all nodes support that level,
-        // groups without variables use the older `PutGroup`.
-        let supports_rendering = fleet.meta().feature_level >= SAFETY_LEVEL;
-        let proposal = if needs_rendering && (supports_rendering || !values.is_empty()) {
-            let rendered = Rendered { values, sets_values, hashes };
-            Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered: Box::new(rendered) })
-        } else {
-            Proposal::PutGroup(group)
-        };
-        Ok(PreparedChange { proposal, new_files })
+        group.rendered = needs_rendering.then(|| Box::new(Rendered { values, sets_values, hashes }));
+        Ok(PreparedChange { proposal: Proposal::PutGroup(group), new_files })
     }
 
     /// If the change names no version number, sets it to that of the newest version.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use ampora_base::config::check_cluster_name;
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_raft::fleet::SCALE_LEVEL;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Region, Roster};
 use ampora_regions::wire::{self, MESSAGE_BYTES_MAX};
@@ -74,13 +73,6 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if write.earlier_outcome(&view.fleet)?.is_none() {
-        // Regions were introduced with this feature level.
-        if view.fleet.meta().feature_level < SCALE_LEVEL {
-            return Err(Problem::new(
-                Code::LevelRefused,
-                format_args!("regions need feature level {SCALE_LEVEL}: finish the upgrade of this cluster"),
-            ));
-        }
         let own_name = api.cluster_name(&view.fleet);
         let add_region =
             |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));

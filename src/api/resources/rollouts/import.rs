@@ -195,6 +195,7 @@ async fn store_version(
         hash,
         files: file_metadata(&files),
         comment: comment.into(),
+        after: None,
     }));
     for proposal in &proposals {
         (view, _) = apply_to_copy(api, &view, write.step_origin(), proposal)?;

@@ -7,7 +7,7 @@ use ampora_base::timestamp::parse_rfc3339;
 use ampora_proto::config::Files;
 use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, PutRenderedGroup, RegionStep, Rendered, StartRollout};
+use ampora_raft::proposal::{Proposal, PutGroup, RegionStep, Rendered, StartRollout};
 use ampora_raft::records::StagedPlan;
 use ampora_rollouts::schedule::Schedule;
 use axum::Json;
@@ -161,7 +161,7 @@ impl RolloutStarter<'_> {
         }
         let change = GroupChange { group: start.group_change(), variables: None };
         let prepared = change.prepare(api, &view.fleet, new_files).await?;
-        if let Proposal::PutRenderedGroup(PutRenderedGroup { rendered, .. }) = &prepared.proposal {
+        if let Proposal::PutGroup(PutGroup { rendered: Some(rendered), .. }) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
         let boxed_start = Box::new(start.clone());

@@ -2,9 +2,8 @@
 
 mod start;
 
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::RolloutId;
-use ampora_raft::proposal::{NoteRollouts, Proposal, RolloutNote, SetFeatureLevel};
+use ampora_raft::proposal::{NoteRollouts, Proposal, RolloutNote};
 use ampora_raft::records::{ConfigStatus, RolloutCounts, RolloutState};
 use http::Method;
 use serde_json::{Value, json};
@@ -14,7 +13,6 @@ use crate::testing::{TestApp, TestResponse};
 /// Creates three agents and two configuration versions.
 async fn app() -> (TestApp, Vec<Value>) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     for number in 1..=3 {
         app.add_agent(number, &[("env", "prod")]);
     }

@@ -12,17 +12,9 @@ fn position() -> Position {
     Position { at_ms: 300, stream: StreamId(7), seq: 1 }
 }
 
-fn sample_calls() -> [PeerCall; 10] {
+fn sample_calls() -> [PeerCall; 9] {
     let raft = serde_json::from_value(json!("ReadIndex")).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
-    let legacy_join = LegacyJoinRequest {
-        secret: [1; 32],
-        peer_address: "a:1".into(),
-        name: "n".into(),
-        version: "1.2".into(),
-        level: 2,
-        wanted: Some(NodeId(300)),
-    };
     let join = JoinRequest {
         public_key: Bytes::from_static(b"key"),
         signature: Bytes::from_static(b"sig"),
@@ -41,7 +33,6 @@ fn sample_calls() -> [PeerCall; 10] {
     [
         PeerCall::Raft(raft),
         PeerCall::Hello(hello),
-        PeerCall::Redeem(legacy_join),
         PeerCall::Exchange(poll),
         PeerCall::LastSeen(vec![InstanceUid::from_u128(5)]),
         PeerCall::Body(BodyHash([7; 32])),
@@ -63,7 +54,7 @@ fn usage() -> NodeUsage {
     NodeUsage { wall_ms: 7, readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
-fn sample_answers() -> [PeerAnswer; 18] {
+fn sample_answers() -> [PeerAnswer; 17] {
     let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
     let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
@@ -85,7 +76,6 @@ fn sample_answers() -> [PeerAnswer; 18] {
         PeerAnswer::Refused(CallRefusal::TooLarge),
         PeerAnswer::Refused(CallRefusal::TimedOut),
         PeerAnswer::Refused(CallRefusal::NoToken),
-        PeerAnswer::Refused(CallRefusal::Obsolete),
         PeerAnswer::Refused(CallRefusal::Unproven),
         PeerAnswer::Removed(removed),
         PeerAnswer::History(PartialPage {
@@ -119,19 +109,18 @@ fn the_encoding_of_calls_and_responses_is_stable() {
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
-const CALLS: [&str; 10] = [
+const CALLS: [&str; 9] = [
     "0007",
     "0103312e3202010300",
-    "02010101010101010101010101010101010101010101010101010101010101010103613a31016e03312e320201fb2c01",
-    "0300c000020100010168017604626f6479",
-    "04011000000000000000000000000000000005",
-    "050707070707070707070707070707070707070707070707070707070707070707",
-    "06036b65790373696703613a31016e03312e320201fb2c01",
-    "07100000000000000000000000000000000501fb2c0100010201fb2c010701fb2c01",
-    "0803613a31",
-    "09",
+    "0200c000020100010168017604626f6479",
+    "03011000000000000000000000000000000005",
+    "040707070707070707070707070707070707070707070707070707070707070707",
+    "05036b65790373696703613a31016e03312e320201fb2c01",
+    "06100000000000000000000000000000000501fb2c0100010201fb2c010701fb2c01",
+    "0703613a31",
+    "08",
 ];
-const ANSWERS: [&str; 18] = [
+const ANSWERS: [&str; 17] = [
     "00070005",
     "0103312e3202000101",
     "020004030101020202020202020202020202020202020202020202020202020202020202020203613a31",
@@ -145,15 +134,8 @@ const ANSWERS: [&str; 18] = [
     "0603",
     "0604",
     "0605",
-    "0606",
     "070304",
     "0801fb2c01070101fb2c0106027b7d01fb2c010701",
     "090101020202020202020202020202020202020202020202020202020202020202020203613a31",
     "0a01070101610102",
 ];
-
-#[test]
-fn debug_output_omits_the_secret() {
-    let [_, _, legacy_join, ..] = sample_calls();
-    assert!(!format!("{legacy_join:?}").contains("secret"));
-}

@@ -16,7 +16,6 @@ mod collapse;
 mod directory;
 mod draft;
 mod format;
-mod import;
 mod marks;
 mod open;
 mod query;
@@ -27,7 +26,6 @@ mod shrink;
 mod write;
 
 pub use directory::{Directory, DiskDirectory, SpoolFile};
-pub use import::{import, import_sled};
 pub use open::{Spool, SpoolLimits, Stream};
 pub use read::Page;
 pub use remove::RemovalResult;

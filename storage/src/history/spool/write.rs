@@ -30,18 +30,13 @@ impl Spool {
         by_hash.extend(documents.iter().map(|document| (document.hash, document)));
         let document = |event: &Event| by_hash.get(&event.document?).copied();
         let mut writer = self.writer.lock();
-        let numbered: Vec<Numbered<'_>> =
+        let events: Vec<Numbered<'_>> =
             (writer.last_appended_seq + 1..).zip(events).map(|(seq, event)| (seq, event, document(event))).collect();
-        self.append_numbered(&mut writer, &numbered)
-    }
-
-    /// Appends events whose numbers increase and are above those of all earlier events.
-    pub(super) fn append_numbered(&self, writer: &mut WriteState, events: &[Numbered<'_>]) -> io::Result<()> {
         let (Some(first), Some(last)) = (events.first(), events.last()) else {
             return Ok(());
         };
-        let (name, draft) = self.draft_with_room(writer, first.0)?;
-        (draft.append(events)).inspect_err(|_| self.discard_unflushed(writer))?;
+        let (name, draft) = self.draft_with_room(&mut writer, first.0)?;
+        draft.append(&events).inspect_err(|_| self.discard_unflushed(&mut writer))?;
         writer.last_appended_seq = last.0;
         let summary = draft.summary();
         let times = events.iter().map(|(_, event, _)| event.at_ms);

@@ -24,15 +24,15 @@ pub(super) fn tokens() -> Vec<Proposal> {
             epoch: Epoch(2),
             number: 302,
             agents_max: 250_000,
-            ops: vec![SessionOp::ClaimDescribed {
+            ops: vec![SessionOp::Claim {
                 uid: uid(5),
                 expect: Some(Fence(300)),
                 transport: Transport::WebSocket,
-                first: Box::new(AgentUpdate {
+                first: Some(Box::new(AgentUpdate {
                     description: Some(description()),
                     capabilities: Some(0x2000),
                     ..AgentUpdate::default()
-                }),
+                })),
             }],
         }),
     ]

@@ -22,23 +22,21 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         Retention::DropStaged { until_index: 70_000 },
     ];
     proposals.extend(retention.map(Proposal::Retention));
-    proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter {
-        newest: 7,
-        version: CreateVersion {
-            configuration: "conf".into(),
-            hash: hash(1),
-            files: Vec::new(),
-            comment: "why".into(),
-        },
+    proposals.push(Proposal::CreateVersion(CreateVersion {
+        configuration: "conf".into(),
+        hash: hash(1),
+        files: Vec::new(),
+        comment: "why".into(),
+        after: Some(7),
     }));
     proposals
 }
 
 pub(super) fn rollouts() -> Vec<Proposal> {
-    let window = RolloutMove::Window { threshold: u64::MAX - 1, size: 300 };
+    let batch = RolloutMove::Batch { threshold: u64::MAX - 1, size: 300 };
     let count = RolloutMove::Count { unhealthy: vec![uid(1), uid(2)], members: 300 };
     let first_batch = RolloutMove::FirstBatch(vec![uid(1), uid(2)]);
-    let mut proposals: Vec<_> = [window, RolloutMove::Settle, count, first_batch]
+    let mut proposals: Vec<_> = [batch, RolloutMove::Settle, count, first_batch]
         .map(|to| Proposal::MoveRollout(MoveRollout { group: "edge".into(), seen: 300, to }))
         .into();
     proposals.extend([

@@ -68,19 +68,19 @@ pub(super) fn rows() -> Vec<Row> {
     rows
 }
 
-/// Returns rows that feature level 3 introduced.
-pub(super) fn level_3_rows() -> Vec<Row> {
+/// Returns the notes about members.
+pub(super) fn member_notes() -> Vec<Row> {
     let transfer_outcome =
         IdempotencyRow { digest: [1; 32], outcome: Outcome::LeaderAsked { term: 300 }, index: 2, at_ms: 3 };
     vec![
         Row::Idempotency(Arc::new(transfer_outcome)),
-        Row::MemberNote(Arc::new(MemberNote::Held)),
+        Row::MemberNote(Arc::new(MemberNote::Demoted)),
         Row::MemberNote(Arc::new(MemberNote::Removed { key: [7; 32], name: "host".into(), removed_ms: 70_000 })),
     ]
 }
 
-/// Returns rows that feature level 4 introduced.
-pub(super) fn level_4_rows() -> Vec<Row> {
+/// Returns the rows that record the progress of members.
+pub(super) fn progress() -> Vec<Row> {
     vec![Row::LogProgress(Arc::new(LogProgress { confirmed: vec![(NodeId(2), 300), (NodeId(301), 1)] }))]
 }
 

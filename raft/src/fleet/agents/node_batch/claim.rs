@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::Owner;
 use super::report::{apply_update, is_within_limits};
 use crate::effect::Effect;
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::rollouts::rollout_failures::ReportedFailure;
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::OpOutcome;
 use crate::records::{AgentRecord, AgentUpdate, ConfigState, Session, Transport};
@@ -20,9 +20,6 @@ impl Fleet {
     /// Grants `owner` a new session for the agent, and creates the agent's record if there is none.
     ///
     /// `first_report` is applied only if the agent has no description yet.
-    ///
-    /// The feature level `SAFETY_LEVEL` records an unhealthy first report by setting `since_ms` to `first_seen_ms`.
-    /// Later levels do not. This special case remains so that replaying old entries produces the same state.
     pub(super) fn claim(
         &mut self,
         cx: &mut Context<'_>,
@@ -55,14 +52,7 @@ impl Fleet {
         agent.session = Some(Session { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let mut updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
-        if let Some(health) = updated.as_mut().and_then(|updated| updated.health.as_mut())
-            && !health.healthy
-            && agent.health.is_none()
-            && self.meta.feature_level == SAFETY_LEVEL
-        {
-            health.since_ms = agent.first_seen_ms;
-        }
+        let updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
         let failure = updated.as_ref().and_then(|updated| ReportedFailure::of(&agent, updated));
         let may_change_group = created || updated.is_some();
         self.put_agent(cx, updated.unwrap_or(agent));

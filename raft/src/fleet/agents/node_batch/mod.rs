@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{ENTRY_BYTES_MAX, OPS_MAX};
 use crate::fleet::sizes::{NUMBER, op_bytes};
-use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{Epoch, Fence, InstanceUid, NodeId};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
@@ -51,6 +51,9 @@ pub enum SessionOp {
         expect: Option<Fence>,
         /// The agent's transport.
         transport: Transport,
+        /// The agent's first report, so that a new agent is never visible without a description. It is ignored if the
+        /// fleet already has a description, because a report from another node may be newer.
+        first: Option<Box<AgentUpdate>>,
     },
     /// Releases the session of an agent.
     Release {
@@ -89,21 +92,6 @@ pub enum SessionOp {
         /// The limit of agents per token (`agents.max_per_token`). Further agents are rejected.
         per_token_max: Option<u32>,
     },
-    /// Claims an agent that has no description yet, and applies its first report in the same step.
-    ///
-    /// The agent is therefore never visible in the fleet without a description. Requires
-    /// [`crate::fleet::SAFETY_LEVEL`].
-    ClaimDescribed {
-        /// The agent.
-        uid: InstanceUid,
-        /// The fence of the session that the node expects to replace, if any.
-        expect: Option<Fence>,
-        /// The agent's transport.
-        transport: Transport,
-        /// The agent's first report. It is ignored if the fleet already has a description, because a report from
-        /// another node may be newer.
-        first: Box<AgentUpdate>,
-    },
 }
 
 impl Command for NodeBatch {
@@ -112,8 +100,7 @@ impl Command for NodeBatch {
     }
 
     fn level(&self) -> u16 {
-        let is_described_claim = |op: &SessionOp| matches!(op, SessionOp::ClaimDescribed { .. });
-        if self.ops.iter().any(is_described_claim) { SAFETY_LEVEL } else { 1 }
+        1
     }
 
     fn size(&self) -> usize {
@@ -146,8 +133,8 @@ impl Command for NodeBatch {
         for op in &self.ops {
             reserved_rows -= min_rows(op);
             outcomes.push(match op {
-                SessionOp::Claim { uid, expect, transport } => {
-                    fleet.claim(cx, owner, *uid, *expect, (*transport, None))
+                SessionOp::Claim { uid, expect, transport, first } => {
+                    fleet.claim(cx, owner, *uid, *expect, (*transport, first.as_deref()))
                 }
                 SessionOp::Release { uid, fence, reason, last_sequence } => {
                     fleet.release(cx, owner, *uid, *fence, (*reason, *last_sequence))
@@ -155,9 +142,6 @@ impl Command for NodeBatch {
                 SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
                 SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to, reserved_rows),
                 SessionOp::Enroll { uid, token, per_token_max } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
-                SessionOp::ClaimDescribed { uid, expect, transport, first } => {
-                    fleet.claim(cx, owner, *uid, *expect, (*transport, Some(first)))
-                }
             });
         }
         Ok(Outcome::Batch(outcomes))
@@ -183,10 +167,7 @@ impl Owner {
 /// Returns the number of rows that an operation changes if no deliveries are queued for its agent.
 fn min_rows(op: &SessionOp) -> usize {
     match op {
-        SessionOp::Claim { .. }
-        | SessionOp::ClaimDescribed { .. }
-        | SessionOp::Release { .. }
-        | SessionOp::Report { .. } => 1,
+        SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
         SessionOp::Rename { .. } => rename::RENAME_ROWS,
         SessionOp::Enroll { .. } => enroll::ENROLL_ROWS,
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use super::Owner;
 use crate::effect::Effect;
+use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
 use crate::fleet::rollouts::rollout_failures::{ReportedFailure, to_config_hash};
 use crate::fleet::sizes::record_bytes;
-use crate::fleet::{Fleet, SCALE_LEVEL};
 use crate::ids::InstanceUid;
 use crate::outcome::OpOutcome;
 use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health};
@@ -31,9 +31,8 @@ impl Fleet {
         }
         let mut agent = (**stored).clone();
         // If the agent is already unhealthy when it is offered a new configuration, record that the offer is not the
-        // cause. Lower feature levels do not record this.
-        if self.meta.feature_level >= SCALE_LEVEL
-            && update.sent_hash.is_some_and(|hash| !stored.config.has_seen(hash))
+        // cause.
+        if update.sent_hash.is_some_and(|hash| !stored.config.has_seen(hash))
             && let Some(health) = &mut agent.health
         {
             health.precedes_offer = !health.healthy;

@@ -1,12 +1,10 @@
-//! Tests how nodes join and leave a cluster, and how the feature level (the features that all nodes support) changes.
+//! Tests how nodes join and leave a cluster.
 
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_MAX};
 use crate::fleet::{RESTORE_OFFSET, Restore};
-use crate::proposal::{
-    CreateJoinToken, Initialize, LeaderStart, NoteWallTime, PutPeer, RedeemJoinToken, RemoveNode, SetFeatureLevel,
-};
+use crate::proposal::{CreateJoinToken, Initialize, LeaderStart, NoteClock, PutPeer, RedeemJoinToken, RemoveNode};
 use crate::rows::{Row, RowKey};
 
 /// Builds the proposal with which `peer` joins, using the token with the id `token`.
@@ -21,14 +19,12 @@ pub(super) fn joined(node: u64) -> Outcome {
 }
 
 impl Log {
-    /// Creates a cluster of one node at the highest feature level. The node has key 1, and there is a join token `a`.
+    /// Creates a cluster of one node. The node has key 1, and there is a join token `a`.
     pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
-        for proposal in [
-            Proposal::Initialize(Initialize { lineage: 5 }),
-            Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
-            Proposal::PutPeer(PutPeer { peer: peer(1, 1) }),
-        ] {
+        for proposal in
+            [Proposal::Initialize(Initialize { lineage: 5 }), Proposal::PutPeer(PutPeer { peer: peer(1, 1) })]
+        {
             assert_eq!(log.outcome(proposal), Outcome::Done);
         }
         let token = token("a", uses, expires_ms);
@@ -67,8 +63,8 @@ fn an_unknown_or_expired_token_changes_nothing() {
     let unknown = rejected(Rejection::JoinTokenUnknown);
     assert_eq!(log.outcome(redeem("b", peer(0, 2))), unknown);
     assert_eq!(log.outcome(redeem("b", peer(0, 1))), unknown, "the key of a node is not a token");
-    let old_peer = Peer { level: 1, ..peer(0, 2) };
-    let too_low = Rejection::LevelTooLow { level: 1, current: FEATURE_LEVEL };
+    let old_peer = Peer { level: 0, ..peer(0, 2) };
+    let too_low = Rejection::LevelTooLow { level: 0, current: FEATURE_LEVEL };
     assert_eq!(log.outcome(redeem("a", old_peer)), rejected(too_low));
     for id in [1, 9] {
         let conflict = rejected(Rejection::PeerKeyTaken(NODE));
@@ -87,10 +83,9 @@ fn an_unknown_or_expired_token_changes_nothing() {
 #[test]
 fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
-    let mut leader_start = stamped(0, None, Proposal::NoteWallTime(NoteWallTime { begins: true }));
-    log.apply_entry(leader_start.clone());
-    leader_start.wall_ms += 10_000;
-    log.apply_entry(leader_start);
+    for wall_ms in [1_000, 11_000] {
+        log.outcome(Proposal::NoteClock(NoteClock { begins: true, wall_ms }));
+    }
     assert_eq!(log.fleet.meta().time_ms, 0);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenExpired));
 }
@@ -220,51 +215,6 @@ fn joins_and_removals_write_audit_records() {
     assert_eq!((&*removal.action, &*removal.actor), ("node.remove", "somebody"));
     assert_eq!(&*removal.before, "{\"address\":\"host:4322\",\"name\":\"node\"}");
     assert_eq!(removal.previous, join_record.hash);
-}
-
-#[test]
-fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
-    let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    assert_eq!(log.fleet.meta().feature_level, 1, "a new log always starts at level 1");
-    let old_peer = Peer { level: 1, ..peer(1, 1) };
-    log.outcome(Proposal::PutPeer(PutPeer { peer: old_peer }));
-    let set_level = |level| Proposal::SetFeatureLevel(SetFeatureLevel { level }).by_operator("".into());
-    let too_high = |level, highest| rejected(Rejection::LevelTooHigh { level, highest });
-    assert_eq!(log.outcome(set_level(2)), too_high(2, 1));
-    log.outcome(Proposal::PutPeer(PutPeer { peer: peer(1, 1) }));
-    let raised = log.apply(set_level(2));
-    assert_eq!((raised.outcome, raised.puts.len()), (Outcome::Done, 1));
-    let unchanged = log.apply(set_level(2));
-    assert_eq!((unchanged.outcome, unchanged.puts.len()), (Outcome::Done, 0));
-    let too_low = Rejection::LevelTooLow { level: 1, current: 2 };
-    assert_eq!(log.outcome(set_level(1)), rejected(too_low));
-    let newer_peer = Peer { level: 9, ..peer(1, 1) };
-    log.outcome(Proposal::PutPeer(PutPeer { peer: newer_peer }));
-    let beyond = FEATURE_LEVEL + 1;
-    assert_eq!(log.outcome(set_level(beyond)), too_high(beyond, FEATURE_LEVEL));
-}
-
-#[test]
-fn a_member_cannot_return_to_a_build_below_the_feature_level() {
-    let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    let current = crate::fleet::FEATURE_LEVEL;
-    log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level: current }).by_operator("".into()));
-    let announce = |level| Proposal::PutPeer(PutPeer { peer: Peer { level, ..peer(1, 1) } });
-    assert_eq!(log.outcome(announce(current)), Outcome::Done);
-    let level = current - 1;
-    assert_eq!(log.outcome(announce(level)), rejected(Rejection::LevelTooLow { level, current }));
-}
-
-#[test]
-fn each_proposal_reports_the_feature_level_it_requires() {
-    let note = Proposal::NoteWallTime(NoteWallTime { begins: true });
-    assert_eq!(note.level(), 1);
-    assert_eq!(note.clone().by_operator("".into()).level(), 1);
-    assert_eq!(note.under_lease("a".into(), Fence(1)).level(), 2);
-    assert_eq!(Proposal::RemoveNode(RemoveNode { node: NODE }).by_operator("".into()).level(), 2);
-    assert_eq!(Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }).level(), 1, "a new fleet starts at level 1");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
-use crate::proposal::{CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteWallTime, ReleaseLease, RolloutMove};
+use crate::proposal::{CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteClock, ReleaseLease, RolloutMove};
 
 fn busy(node: NodeId, fence: Fence) -> Outcome {
     rejected(Rejection::LeaseBusy { node, fence })
@@ -74,7 +74,7 @@ fn an_orderly_shutdown_releases_leases_immediately() {
 fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
+    let note = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
     let propose =
         |log: &mut Log, proposal: &Proposal, fence| log.outcome(proposal.clone().under_lease("rollout".into(), fence));
     let stale = rejected(Rejection::StaleLease("rollout".into()));
@@ -97,7 +97,7 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
 fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
+    let note = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
     let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(1) });
     for inner in [note.clone().under_lease("rollout".into(), fence), note.clone().by_operator("".into()), cancel] {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));

@@ -23,7 +23,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     let applied = log.apply(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals: Vec::new() }));
     assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
     assert_eq!(applied.effects, [Effect::NodeChanged { node: NODE }]);
-    assert_eq!(applied.dirty.len(), 3, "only the rows of the metadata, the node and its liveness should change");
+    assert_eq!(applied.dirty.len(), 4, "only the metadata, the node, its liveness and the audit head change");
     let lost_ms = log.fleet.liveness(NODE).unwrap().lost_ms;
     assert_eq!(lost_ms, Some(TTL_MS));
     assert_eq!(log.tick(&[(NODE, FIRST_EPOCH)]), [NODE], "a late renewal is fenced");
@@ -123,7 +123,7 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     };
     assert_eq!(live_after_ticks(0, 2), 600);
     assert!(live_after_ticks(TTL_MS, 1) > 300);
-    assert_eq!(live_after_ticks(TTL_MS, 2), 0);
+    assert_eq!(live_after_ticks(TTL_MS, 3), 0);
     let renewals = vec![(NODE, FIRST_EPOCH); RENEWALS_MAX + 1];
     let refusal = log.outcome(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals }));
     assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));

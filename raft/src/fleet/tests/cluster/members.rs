@@ -3,12 +3,8 @@
 use super::joining::{joined, redeem};
 use super::*;
 use crate::effect::Effect;
-use crate::fleet::MEMBERS_LEVEL;
 use crate::fleet::limits::REMOVED_MAX;
-use crate::proposal::{
-    DeleteJoinToken, Initialize, LeaderStart, PutPeer, PutToken, RemoveNode, SetFeatureLevel, SetMemberRole,
-    TransferLeader,
-};
+use crate::proposal::{DeleteJoinToken, LeaderStart, PutPeer, PutToken, RemoveNode, SetMemberRole, TransferLeader};
 use crate::records::{AuditRecord, MemberNote, MemberRole, Role, Token};
 use crate::rows::{Row, RowKey};
 
@@ -144,22 +140,6 @@ fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
         assert!(log.fleet.is_removed(NodeId(node)), "{node} could be reused");
     }
     assert_eq!(log.reloaded(), log.fleet);
-}
-
-#[test]
-fn member_notes_are_not_written_below_their_feature_level() {
-    let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    let level = MEMBERS_LEVEL - 1;
-    log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
-    log.register(SECOND);
-    log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) }));
-    assert_eq!(log.remove_node(2), Outcome::Done);
-    assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
-    for wanted in ROLES {
-        let set = set_role(NODE, MemberRole::Voter, wanted);
-        assert_eq!(set.level(), MEMBERS_LEVEL, "setting a role requires this level");
-    }
 }
 
 #[test]

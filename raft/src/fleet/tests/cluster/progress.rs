@@ -2,7 +2,6 @@
 
 use super::joining::{joined, redeem};
 use super::*;
-use crate::fleet::SAFETY_LEVEL;
 use crate::fleet::limits::CONFIRMED_MAX;
 use crate::proposal::{NoteProgress, RemoveNode};
 use crate::rows::RowKey;
@@ -18,7 +17,6 @@ fn confirmed_indices_grow_until_a_member_is_reset_or_removed() {
     let mut log = Log::with_token(9, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     log.register(SECOND);
-    assert_eq!(progress(&[]).level(), SAFETY_LEVEL, "`NoteProgress` requires this feature level");
     let applied = log.apply(progress(&[(2, 3), (7, 3)]));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::LogProgress));

@@ -29,9 +29,7 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
     }
     for op in &mut batch.ops {
         match op {
-            SessionOp::Claim { uid, expect, .. } | SessionOp::ClaimDescribed { uid, expect, .. } => {
-                *expect = fence_of(*uid)
-            }
+            SessionOp::Claim { uid, expect, .. } => *expect = fence_of(*uid),
             SessionOp::Release { uid, fence, .. } => {
                 *fence = fence_of(*uid).unwrap_or(*fence);
             }

@@ -103,7 +103,7 @@ pub(super) fn aim(proposal: &mut Proposal, fleet: &Fleet) {
         (*name, *fence) = (held.name.clone(), held.fence);
     }
     if let Proposal::RedeemJoinToken(RedeemJoinToken { peer, .. }) = proposal {
-        peer.level = crate::fleet::FEATURE_LEVEL;
+        peer.level = peer.level.max(fleet.meta().feature_level);
     }
     if let Proposal::PutPeer(PutPeer { peer }) = proposal
         && let Some(node) = fleet.nodes().last()

@@ -37,7 +37,7 @@ fn relabel(log: &mut Log, n: u64, env: &str) {
 
 /// Returns a log in which the rollout of version 2 is in its first stage. That stage covers agents 1 and 2 of four.
 fn log_in_canary_stage(on_gate: GateAction) -> Log {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     relabel(&mut log, 1, "canary");
     relabel(&mut log, 2, "canary");
     log.outcome(Proposal::StartRollout(Box::new(canary_request(2, on_gate))));
@@ -170,7 +170,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
 
 #[test]
 fn a_rollback_restores_only_the_version_that_the_rollout_started_from() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assign_version(&mut log, 3, Pace::SlowStart);
     assign_version(&mut log, 2, Pace::SlowStart);
@@ -184,7 +184,7 @@ fn a_rollback_restores_only_the_version_that_the_rollout_started_from() {
 
 #[test]
 fn a_revert_during_a_rollback_changes_nothing() {
-    let mut log = log_with_records();
+    let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assign_version(&mut log, 3, Pace::SlowStart);
     steer(&mut log, RolloutCommand::RollBack);

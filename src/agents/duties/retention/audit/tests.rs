@@ -74,6 +74,7 @@ async fn change_group(consensus: &Consensus, priority: i32) {
         priority: Some(priority),
         assign: Assign::Nothing,
         pace: None,
+        rendered: None,
     });
     let origin = origin::of_node(NODE);
     let committed = consensus.propose(origin, put.by_operator("".into())).await;

@@ -99,11 +99,11 @@ impl TestFleet {
 
     fn connect(&mut self, n: u128) {
         let description = Description { name: "web-1".into(), ..Description::default() };
-        let granted = self.batch(SessionOp::ClaimDescribed {
+        let granted = self.batch(SessionOp::Claim {
             uid: uid(n),
             expect: None,
             transport: Transport::WebSocket,
-            first: Box::new(AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() }),
+            first: Some(Box::new(AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() })),
         });
         assert!(matches!(granted, OpOutcome::Granted { .. }), "{granted:?}");
     }
@@ -251,6 +251,7 @@ fn the_number_of_versions_is_bounded() {
                 hash,
                 files: Vec::new(),
                 comment: "".into(),
+                after: None,
             }));
         }
         fixture.run_for(MINUTE_MS, MINUTE_MS);
@@ -341,6 +342,7 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
         hash,
         files: Vec::new(),
         comment: "".into(),
+        after: None,
     }));
     fixture.run_for(30 * DAY_MS, HOUR_MS);
     assert_eq!(fixture.entry_count, 0);

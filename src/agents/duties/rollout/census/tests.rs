@@ -2,12 +2,11 @@
 
 use ampora_cluster::origin;
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_REMOTE_CONFIG};
-use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{
     Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode, Rendered, RolloutCommand,
-    RolloutMove, SessionOp, SetFeatureLevel, SetLabels, StageBody, StageMove, StartRollout, SteerRollout,
+    RolloutMove, SessionOp, SetLabels, StageBody, StageMove, StartRollout, SteerRollout,
 };
 use ampora_raft::records::{
     AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
@@ -39,13 +38,13 @@ impl TestRollout {
                 opamp_address: "a".into(),
                 admin_address: "b".into(),
             }),
-            Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
             Proposal::StageBody(StageBody { hash: HASH, part: 0, parts: 1, bytes: vec![1].into() }),
             Proposal::CreateVersion(CreateVersion {
                 configuration: "edge".into(),
                 hash: HASH,
                 files: Vec::new(),
                 comment: "".into(),
+                after: None,
             }),
             Proposal::PutGroup(PutGroup {
                 name: "g".into(),
@@ -54,6 +53,7 @@ impl TestRollout {
                 priority: None,
                 assign: Assign::Nothing,
                 pace: None,
+                rendered: None,
             }),
             Proposal::StartRollout(Box::new(StartRollout {
                 group: "g".into(),
@@ -92,13 +92,13 @@ impl TestRollout {
     /// Adds an agent. As with enrollment, its record is older than its first report.
     fn connect(&mut self, number: u128, ring: &str, healthy: bool) {
         let (uid, expect, transport) = (InstanceUid::from_u128(number), None, Transport::WebSocket);
-        self.batch(SessionOp::Claim { uid, expect, transport });
+        self.batch(SessionOp::Claim { uid, expect, transport, first: None });
         let first = Box::new(AgentUpdate {
             description: Some(Arc::new(Description { name: "web".into(), ..Description::default() })),
             capabilities: Some(ACCEPTS_REMOTE_CONFIG | REPORTS_REMOTE_CONFIG),
             ..health_update(healthy)
         });
-        self.batch(SessionOp::ClaimDescribed { uid, expect, transport, first });
+        self.batch(SessionOp::Claim { uid, expect, transport, first: Some(first) });
         let labels = vec![("ring".into(), ring.into())];
         self.apply(Proposal::SetLabels(SetLabels { agent: uid, labels }));
     }

@@ -42,7 +42,7 @@ fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) ->
 
 /// Returns the decision that extends the rollout to the first `size` members.
 fn grow_to(size: u32) -> Decision {
-    Decision::Move(RolloutMove::Window { threshold: u64::from(size) * 10 + 1, size })
+    Decision::Move(RolloutMove::Batch { threshold: u64::from(size) * 10 + 1, size })
 }
 
 const AFTER_PAUSE: u64 = PAUSE_MS;
@@ -213,7 +213,7 @@ proptest! {
         let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
         let batch_has = |status| batch.contains(&status);
         match decision {
-            Decision::Move(RolloutMove::Window { threshold, size }) => {
+            Decision::Move(RolloutMove::Batch { threshold, size }) => {
                 let size = size as usize;
                 let below = members(&statuses).iter().filter(|member| member.placement < threshold).count();
                 prop_assert_eq!(below, size);

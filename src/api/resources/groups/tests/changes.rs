@@ -39,7 +39,7 @@ fn advance_rollout(app: &TestApp, to: RolloutMove) {
 }
 
 /// The rollout step that offers the new version to all six agents.
-const FULL_BATCH: RolloutMove = RolloutMove::Window { threshold: u64::MAX, size: 6 };
+const FULL_BATCH: RolloutMove = RolloutMove::Batch { threshold: u64::MAX, size: 6 };
 
 /// Returns the `why` field of the agent's configuration state, and the whole state.
 async fn config_reason(app: &TestApp, uid: InstanceUid) -> (Value, Value) {

@@ -1,7 +1,5 @@
 //! Tests of the variables of groups.
 
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::proposal::{Proposal, SetFeatureLevel};
 use ampora_raft::records::ConfigStatus;
 use futures_util::FutureExt;
 use http::Method;
@@ -19,7 +17,6 @@ fn variables_for(site: &str) -> Value {
 /// Creates the group `prod`, which is assigned `TEMPLATE` with the variable `site` set to `oslo`.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     app.upload_version("edge", TEMPLATE).await;
     let mut body = variables_for("oslo");
     body["selector"] = json!("env=prod");
