@@ -129,7 +129,7 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
     let fence = pending.fence.0;
     let body = match &pending.event {
         AgentEvent::Connected { transport } => {
-            serialize_within_limit(&ConnectedJson { fence, transport: transport_name(*transport) })
+            serialize_within_limit(&ConnectedJson { fence, transport: transport_name(*transport).as_str() })
         }
         AgentEvent::Disconnected(reason) => {
             let mut value = json!({ "reason": <&str>::from(reason), "fence": fence });
@@ -145,7 +145,7 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
         AgentEvent::ConfigStatus { hash, status, error } => serialize_within_limit(&ConfigStatusJson {
             error: redact::text(error),
             hash: hex::encode(hash),
-            status: status_name(*status),
+            status: status_name(*status).as_str(),
         }),
         AgentEvent::EffectiveConfig { hash, body } => {
             let files = reported::files(body.to_vec()).ok();

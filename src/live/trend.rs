@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_base::timestamp::rfc3339;
-use serde::Serialize;
-use utoipa::ToSchema;
+use ampora_rest::summary::TrendPoint;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_KEPT: u64 = 24 * 60;
@@ -14,19 +13,12 @@ const POINTS_PER_DAY: u64 = 96;
 /// The number of agents in each condition at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct HealthSample {
+    /// Connected agents that report good health.
     pub healthy: usize,
+    /// Connected agents that report bad health.
     pub unhealthy: usize,
+    /// Agents that have left, or have been stale for too long.
     pub disconnected: usize,
-}
-
-/// The agent counts for a period, taken from the minute with the most unhealthy and disconnected agents.
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
-pub struct TrendPoint {
-    /// The beginning of the period.
-    at: String,
-    healthy: usize,
-    unhealthy: usize,
-    disconnected: usize,
 }
 
 /// The last sample of each minute, keyed by minutes since the Unix epoch.
@@ -34,6 +26,7 @@ pub struct TrendPoint {
 pub struct Trend(BTreeMap<u64, HealthSample>);
 
 impl Trend {
+    /// Keeps `sample` as the last one of its minute, and forgets the samples that are older than a day.
     pub fn record(&mut self, wall_ms: u64, sample: HealthSample) {
         let now_minute = wall_ms / MINUTE_MS;
         if self.0.insert(now_minute, sample).is_none() {

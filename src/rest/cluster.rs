@@ -5,6 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::OrOther;
+use crate::agents::Transport;
 use crate::paging::NoQuery;
 
 endpoints! {
@@ -208,8 +210,8 @@ pub struct AgentSession {
     pub fence: u64,
     pub node_id: u64,
     pub node_name: Option<Arc<str>>,
-    /// `websocket` or `http`.
-    pub transport: String,
+    #[schema(value_type = Transport)]
+    pub transport: OrOther<Transport>,
     /// Whether the owner is still live in that epoch. If not, the agent has no owner.
     pub valid: bool,
 }

@@ -11,6 +11,8 @@
 #![expect(missing_docs, reason = "a field has no description if its name says everything")]
 
 #[macro_use]
+mod closed_enum;
+#[macro_use]
 pub mod endpoint;
 #[macro_use]
 mod named_enum;
@@ -20,20 +22,29 @@ pub mod paging;
 pub mod problem;
 
 pub mod about;
+pub mod activity;
+pub mod agents;
 pub mod apply;
+pub mod audit;
 pub mod between_regions;
 pub mod capacity;
 pub mod changes;
 pub mod checks;
 pub mod cluster;
 pub mod configurations;
+pub mod dispatches;
 pub mod enrollment_tokens;
+pub mod events;
 pub mod groups;
 pub mod join;
+pub mod onboarding;
 pub mod probes;
 pub mod regions;
 pub mod rollout_plans;
 pub mod rollouts;
 pub mod session;
 pub mod snapshots;
+pub mod summary;
 pub mod tokens;
+
+pub use closed_enum::OrOther;

@@ -1,36 +1,37 @@
 //! The stable names of enum values in REST responses and history.
 
 use ampora_raft::records::{ConfigStatus, DeliveryError, DeliveryState, Transport};
+use ampora_rest::{agents, dispatches};
 
 use super::redact;
 
 /// Returns the name of a transport.
-pub fn transport_name(transport: Transport) -> &'static str {
+pub fn transport_name(transport: Transport) -> agents::Transport {
     match transport {
-        Transport::WebSocket => "websocket",
-        Transport::Http => "http",
+        Transport::WebSocket => agents::Transport::WebSocket,
+        Transport::Http => agents::Transport::Http,
     }
 }
 
 /// Returns the name of a configuration status.
-pub fn status_name(status: ConfigStatus) -> &'static str {
+pub fn status_name(status: ConfigStatus) -> agents::ConfigStatus {
     match status {
-        ConfigStatus::Unset => "unset",
-        ConfigStatus::Applied => "applied",
-        ConfigStatus::Applying => "applying",
-        ConfigStatus::Failed => "failed",
+        ConfigStatus::Unset => agents::ConfigStatus::Unset,
+        ConfigStatus::Applied => agents::ConfigStatus::Applied,
+        ConfigStatus::Applying => agents::ConfigStatus::Applying,
+        ConfigStatus::Failed => agents::ConfigStatus::Failed,
     }
 }
 
 /// Returns the name of a delivery state.
-pub fn delivery_state(state: &DeliveryState) -> &'static str {
+pub fn delivery_state(state: &DeliveryState) -> dispatches::DeliveryState {
     match state {
-        DeliveryState::Held | DeliveryState::Queued => "queued",
-        DeliveryState::Sent => "sent",
-        DeliveryState::Succeeded => "succeeded",
-        DeliveryState::Failed(_) => "failed",
-        DeliveryState::Expired => "expired",
-        DeliveryState::Cancelled => "cancelled",
+        DeliveryState::Held | DeliveryState::Queued => dispatches::DeliveryState::Queued,
+        DeliveryState::Sent => dispatches::DeliveryState::Sent,
+        DeliveryState::Succeeded => dispatches::DeliveryState::Succeeded,
+        DeliveryState::Failed(_) => dispatches::DeliveryState::Failed,
+        DeliveryState::Expired => dispatches::DeliveryState::Expired,
+        DeliveryState::Cancelled => dispatches::DeliveryState::Cancelled,
     }
 }
 

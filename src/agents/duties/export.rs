@@ -319,7 +319,7 @@ fn to_row(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> 
         }
         .to_owned(),
         created_by: dispatch.created_by.as_ref().to_owned(),
-        state: delivery_state(&delivery.state).to_owned(),
+        state: delivery_state(&delivery.state).to_string(),
         error: delivery_error(&delivery.state),
         queued_ms: delivery.queued_ms,
         sent_ms: delivery.sent_ms,

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use ampora_base::telemetry::names;
-use ampora_live::state::{AgentState, ConfigCondition};
+use ampora_live::state::config_condition;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
+use ampora_rest::agents::AgentState;
 use ampora_rollouts::phase;
 
 use crate::Api;
@@ -166,7 +167,7 @@ fn count_agent(
         counts.unhealthy += 1;
     }
     let desired = fleet.desired(record);
-    let config = ConfigCondition::of(record, &desired, fleet, state);
+    let config = config_condition(record, &desired, fleet, state);
     count_config(counts, record, config.is_drifted());
 }
 

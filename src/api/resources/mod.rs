@@ -28,6 +28,13 @@ use crate::http::route::Route;
 /// Returns the routes of all resources.
 pub(crate) fn routes() -> Vec<Route> {
     let resources = [
+        activity::routes(),
+        agents::routes(),
+        audit::routes(),
+        dispatches::routes(),
+        events::routes(),
+        onboarding::routes(),
+        summary::routes(),
         capacity::routes(),
         cluster::routes(),
         enrollment_tokens::routes(),

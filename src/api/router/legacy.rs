@@ -95,53 +95,26 @@ impl AcrossRegions {
 
 /// Collects the operation descriptions of all modules.
 fn operations() -> Vec<Operation> {
-    [
-        agents::operations(),
-        agents::counts::operations(),
-        vec![summary::operation(), events::operation()],
-        configurations::operations(),
-        vec![apply::operation()],
-        groups::operations(),
-        rollouts::operations(),
-        dispatches::operations(),
-        activity::operations(),
-        audit::operations(),
-        onboarding::operations(),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    [configurations::operations(), vec![apply::operation()], groups::operations(), rollouts::operations()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Returns all routes of the admin listener.
 fn table() -> Vec<Entry> {
     let read = |path, handler| entry(Method::GET, path, VIEWER, handler);
     let mut routes = vec![
-        read("/api/v1/activity", get(activity::list)),
-        read("/api/v1/agents", get(agents::list)),
-        read("/api/v1/agents/{uid}", get(agents::show)),
-        read("/api/v1/agents/{uid}/components", get(agents::components)),
-        read("/api/v1/agents/{uid}/effective-config", get(agents::effective_config)),
-        read("/api/v1/agents/{uid}/health", get(agents::health)),
         read("/api/v1/configurations", get(configurations::list)),
         read("/api/v1/configurations/{name}", get(configurations::show)),
         read("/api/v1/configurations/{name}/versions/{version}", get(configurations::version)),
-        read("/api/v1/dispatches", get(dispatches::list)),
-        read("/api/v1/dispatches/{id}", get(dispatches::show)),
         read("/api/v1/groups", get(groups::list)),
         read("/api/v1/groups/{name}", get(groups::show)),
     ];
     routes.extend(change_routes());
-    let admin_route = |path, handler| entry(Method::GET, path, ADMIN, handler);
-    routes.extend([
-        admin_route("/api/v1/audit", get(audit::list)),
-        admin_route("/api/v1/audit/verify", get(audit::verify)),
-    ]);
     routes.extend(management_routes());
     routes.extend(rollout_routes());
-    routes.extend(live_view_routes());
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
-    routes.extend(access_routes());
     routes
 }
 
@@ -152,8 +125,6 @@ fn change_routes() -> Vec<Entry> {
         write(Method::PUT, "/api/v1/configurations/{name}", put(configurations::create)),
         write(Method::POST, "/api/v1/configurations/{name}/versions", post(configurations::create)),
         write(Method::POST, apply::PATH, post(apply::apply)),
-        write(Method::POST, "/api/v1/dispatches", post(dispatches::create)),
-        write(Method::DELETE, "/api/v1/dispatches/{id}", delete(dispatches::cancel)),
         write(Method::PUT, "/api/v1/groups/{name}", put(groups::put)),
         write(Method::DELETE, "/api/v1/groups/{name}", delete(groups::delete)),
         write(Method::POST, "/api/v1/groups/{name}/quarantine/lift", post(groups::lift)),
@@ -166,24 +137,8 @@ fn management_routes() -> Vec<Entry> {
     let read = |path, handler| entry(Method::GET, path, VIEWER, handler);
     let write = |method, path, handler| entry(method, path, OPERATOR, handler);
     vec![
-        read("/api/v1/agents/{uid}/adoption", get(agents::adoption)),
-        read("/api/v1/agents/{uid}/history", get(agents::history)),
-        write(Method::DELETE, "/api/v1/agents/{uid}", delete(agents::forget)),
-        write(Method::PUT, "/api/v1/agents/{uid}/labels", put(agents::put_labels)),
-        write(Method::DELETE, "/api/v1/agents/{uid}/labels", delete(agents::delete_labels)),
         write(Method::DELETE, "/api/v1/configurations/{name}", delete(configurations::delete)),
         read("/api/v1/configurations/{name}/diff", get(configurations::diff)),
-    ]
-}
-
-/// Returns the routes for counts and events of the whole fleet.
-fn live_view_routes() -> Vec<Entry> {
-    let read = |path, handler| entry(Method::GET, path, VIEWER, handler);
-    vec![
-        read("/api/v1/agents/counts", get(agents::counts::counts)),
-        read("/api/v1/agents/suggestions", get(agents::counts::suggestions)),
-        read("/api/v1/events", get(events::subscribe)),
-        read("/api/v1/summary", get(summary::show)),
     ]
 }
 
@@ -202,9 +157,4 @@ fn rollout_routes() -> Vec<Entry> {
         write("/api/v1/rollouts/{id}/rollback", post(rollouts::rollback)),
         entry(Method::POST, "/api/v1/configurations/check", VIEWER, post(configurations::check_draft)),
     ]
-}
-
-/// Returns the routes for API tokens, enrollment tokens and onboarding.
-fn access_routes() -> Vec<Entry> {
-    vec![entry(Method::GET, "/api/v1/onboarding/{kind}", VIEWER, get(onboarding::show))]
 }

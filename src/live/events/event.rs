@@ -5,44 +5,26 @@ use std::sync::{Arc, OnceLock};
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
+use ampora_rest::agents::AgentState;
+use ampora_rest::events::LiveKind;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::index::{AgentIndex, IndexedAgent};
-use crate::row::AgentRow;
-use crate::state::{AgentState, named_enum};
+use crate::row::agent_row;
 
 /// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
 const AGENT_EVENT_BYTES: usize = 1536;
 
-named_enum! {
-    /// The kind of an event.
-    LiveKind {
-        AgentConnected = "agent.connected",
-        AgentDisconnected = "agent.disconnected",
-        AgentChanged = "agent.changed",
-        AgentForgotten = "agent.forgotten",
-        ConfigurationCreated = "configuration.created",
-        ConfigurationDeleted = "configuration.deleted",
-        GroupChanged = "group.changed",
-        GroupDeleted = "group.deleted",
-        RolloutChanged = "rollout.changed",
-        DispatchChanged = "dispatch.changed",
-        DeliveryChanged = "delivery.changed",
-        NodeChanged = "node.changed",
-        LeaderChanged = "leader.changed",
-        RegionChanged = "region.changed",
-        SummaryChanged = "summary.changed",
-        Resync = "resync",
-    }
-}
-
 /// An object that a log entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
+    /// An agent.
     Agent(InstanceUid),
+    /// A configuration, by name.
     Configuration(Arc<str>),
+    /// A group, by name.
     Group(Arc<str>),
+    /// A dispatch.
     Dispatch(DispatchId),
 }
 
@@ -139,7 +121,7 @@ impl AgentChange {
     pub(super) fn text(&self, at_ms: u64, role: Role, matches_filter: bool) -> &Arc<str> {
         let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
         self.encodings[usize::from(is_redacted)][usize::from(matches_filter)].get_or_init(|| {
-            let mut row = AgentRow::of(&self.agent, role, self.component.clone());
+            let mut row = agent_row(&self.agent, role, self.component.clone());
             row.matches = (!matches_filter).then_some(false);
             encode(self.kind, at_ms, &row)
         })

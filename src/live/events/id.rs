@@ -24,6 +24,7 @@ impl EventId {
         Self { lineage: index.fleet.meta().lineage, index: index.applied_index, time_ms: index.checked_ms, term }
     }
 
+    /// Reads an ID as it is displayed. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let (lineage, rest) = text.split_once('-')?;
         let (index, rest) = rest.split_once('-')?;

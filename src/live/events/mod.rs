@@ -9,7 +9,7 @@ pub(crate) mod journal;
 mod ring;
 mod subscription;
 
-pub use event::{AgentChange, LiveEvent, LiveKind, Subject, encode};
+pub use event::{AgentChange, LiveEvent, Subject, encode};
 pub use id::EventId;
 pub use ring::{EventBatch, Ring};
 pub use subscription::{EventSelection, Subscription};

@@ -17,7 +17,9 @@ pub struct EventBatch {
     pub from: EventId,
     /// The later state.
     pub id: EventId,
+    /// The wall time at which the later state was observed.
     pub wall_ms: u64,
+    /// The changes, in the order in which they are sent.
     pub events: Vec<LiveEvent>,
     /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
     pub has_unlogged_changes: bool,
@@ -53,6 +55,7 @@ pub struct Ring {
 }
 
 impl Ring {
+    /// Returns the ID of the latest state, or `None` before the first one.
     pub fn head(&self) -> Option<EventId> {
         self.head
     }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use ampora_base::telemetry::live::{self, ResyncReason};
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
+use ampora_rest::events::LiveKind;
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::event::{Payload, encode};
-use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
+use super::{EventBatch, EventId, LiveEvent, Ring};
 use crate::query::AgentFilter;
 
 /// The target size of the chunk of text that one read returns. Events are never split, so a chunk may be larger.
@@ -22,10 +23,15 @@ const CHUNK_EVENTS: usize = 512;
 /// The events that a subscriber requested and is allowed to read.
 #[derive(Debug)]
 pub struct EventSelection {
+    /// The subscriber's role, which decides what is redacted.
     pub role: Role,
+    /// The kinds to send. `resync` is sent in any case.
     pub kinds: Vec<LiveKind>,
+    /// The agents whose events are sent.
     pub filter: AgentFilter,
+    /// If set, only the events of these agents are sent.
     pub uids: Option<BTreeSet<InstanceUid>>,
+    /// The dispatch whose changed deliveries are sent.
     pub dispatch: Option<DispatchId>,
 }
 

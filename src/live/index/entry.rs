@@ -6,14 +6,17 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
+use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 
 use super::{AgentIndex, Trigrams};
-use crate::state::{AgentState, Condition, ConfigCondition, StateContext};
+use crate::state::{StateContext, condition, config_condition};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Debug, PartialEq, Eq)]
 pub struct IndexedAgent {
+    /// A copy of the uid in `record`.
     pub uid: InstanceUid,
+    /// The replicated record, with its secrets.
     pub record: Arc<AgentRecord>,
     /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
@@ -21,9 +24,13 @@ pub struct IndexedAgent {
     name: Arc<str>,
     /// The trigrams of the texts that any role can search.
     pub trigrams: Trigrams,
+    /// Whether the agent can be reached.
     pub state: AgentState,
+    /// The state combined with the reported health.
     pub condition: Condition,
+    /// Whether the agent runs its desired version, or why it does not.
     pub config: ConfigCondition,
+    /// The agent's group and desired version.
     pub assignment: Arc<Assignment>,
     pub(super) owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
@@ -82,8 +89,8 @@ impl IndexedAgent {
             },
             redacted,
             state,
-            condition: Condition::of(record, state),
-            config: ConfigCondition::of(record, &desired, fleet, state),
+            condition: condition(record, state),
+            config: config_condition(record, &desired, fleet, state),
             assignment: assignments.intern(Assignment {
                 group: group.map(|group| Arc::clone(&group.name)),
                 desired: desired.version,

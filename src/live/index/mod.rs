@@ -16,6 +16,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::{Fleet, changed_keys};
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group};
+use ampora_rest::agents::{Condition, ConfigCondition};
 use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
@@ -24,7 +25,7 @@ use self::problems::Problems;
 pub use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
 pub use self::trigrams::Trigrams;
-use super::state::{Condition, ConfigCondition, StateContext};
+use super::state::StateContext;
 
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
 const LEAF_SIZE: usize = 64;
@@ -185,6 +186,7 @@ impl AgentIndex {
         }
     }
 
+    /// Returns an agent, or `None` if it is unknown or has no description.
     pub fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
         self.agents.get(&uid)
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
+use ampora_rest::agents::{Condition, ConfigCondition};
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
 use super::{AgentIndex, IndexedAgent, LEAF_SIZE};
-use crate::state::{Condition, ConfigCondition};
 
 /// The maximum number of agent groups listed for a problem.
 const GROUPS_MAX: usize = 10;
@@ -18,9 +18,13 @@ const GROUPS_MAX: usize = 10;
 /// A problem of an agent. An agent is counted only for the first kind that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
+    /// The desired version failed on the agent.
     ConfigFailed,
+    /// The agent reports bad health.
     Unhealthy,
+    /// The agent has a session but has stopped sending messages.
     Silent,
+    /// The agent has a desired version but accepts no remote configuration.
     NoCapability,
 }
 
@@ -34,10 +38,13 @@ impl ProblemKind {
 /// A problem and the agents that have it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SharedProblem {
+    /// What is wrong.
     pub kind: ProblemKind,
     /// The redacted message of the agent that has had the problem longest.
     pub message: Option<Arc<str>>,
+    /// The wall time at which the first of the agents got the problem.
     pub since_ms: u64,
+    /// The number of agents that have the problem.
     pub agents: usize,
     /// The names of the groups to which these agents belong: the first [`GROUPS_MAX`] in sorted order.
     pub groups: Vec<Arc<str>>,

@@ -10,11 +10,17 @@ use crate::index::IndexedAgent;
 /// A key of the filter language. It is called a column because it selects one value of each agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Column {
+    /// The combined state and health.
     State,
+    /// Whether the agent runs its desired version, or why it does not.
     Config,
+    /// The name of the agent's group.
     Group,
+    /// The desired version, as `NAME@VERSION`.
     Configuration,
+    /// The number of the latest rollout of the agent's group.
     Rollout,
+    /// The redacted error of the configuration, or else of the health report.
     Error,
     /// Searches name, uid and type. It has no value of its own.
     Text,

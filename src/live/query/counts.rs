@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::{AgentFilter, Column};
 use crate::index::AgentIndex;
-use crate::state::{Condition, ConfigCondition};
+use ampora_rest::agents::{Condition, ConfigCondition};
 
 /// The maximum number of values that are listed for a key.
 const VALUES_MAX: usize = 50;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Expr, Key, Selector, Term, Test};
+use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_view::redact;
 
 use super::{Column, contains_ignoring_case};
 use crate::index::{AgentIndex, IndexedAgent, Trigrams};
-use crate::state::{AgentState, Condition, ConfigCondition};
 
 /// The maximum number of values for `text` in one filter. Each is searched for in every agent.
 const TEXTS_MAX: usize = 8;
@@ -74,6 +74,7 @@ impl AgentFilter {
         self.conditions.is_empty()
     }
 
+    /// Returns `true` if the agent meets all conditions.
     pub fn matches(&self, agent: &IndexedAgent) -> bool {
         agent.trigrams.may_contain(&self.trigrams)
             && self.conditions.iter().all(|expr| expr.holds(&|term| self.evaluate(term, agent)))

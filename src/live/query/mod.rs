@@ -13,7 +13,7 @@ pub use column::Column;
 pub use counts::count;
 pub use filter::{AgentFilter, reserved_key, terms};
 pub use sort::{Order, SortKey};
-pub use suggestions::{Suggestion, suggest};
+pub use suggestions::suggest;
 
 /// Returns `true` if `text` contains `part`, which must be in lower case.
 pub fn contains_ignoring_case(text: &str, part: &str) -> bool {

@@ -17,6 +17,7 @@ const VALUE_BYTES_MAX: usize = 150;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SortKey {
     value: Vec<u8>,
+    /// The agent, which breaks ties between equal values.
     pub uid: InstanceUid,
 }
 
@@ -39,6 +40,7 @@ impl SortKey {
         bytes
     }
 
+    /// Reads the result of [`Self::to_bytes`]. Returns `None` if the bytes are too short.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (value, uid) = bytes.split_last_chunk()?;
         Some(Self { value: value.to_vec(), uid: InstanceUid::from_bytes(*uid) })
@@ -78,6 +80,7 @@ impl Order {
         self.by == SortBy::Uid && !self.is_descending
     }
 
+    /// Returns the position of an agent in this order.
     pub fn key(&self, agent: &IndexedAgent) -> SortKey {
         let mut key = SortKey::default();
         self.write_key(agent, &mut key);

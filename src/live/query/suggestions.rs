@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 
 use ampora_raft::records::Role;
 use ampora_raft::selector::Key;
+use ampora_rest::agents::Suggestion;
 use ampora_view::redact;
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::counts::Histogram;
 use super::{AgentFilter, Column, contains_ignoring_case};
@@ -27,16 +26,6 @@ const IDENTIFYING_VALUES_MIN: usize = 5;
 const BUILT_IN_KEYS: [&str; 7] = ["state", "config", "group", "configuration", "agent_version", "agent_type", "name"];
 /// Keys that always count as identifying, even with fewer than [`IDENTIFYING_VALUES_MIN`] values.
 const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"];
-
-/// A suggested completion of a filter.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(untagged)]
-pub enum Suggestion {
-    /// A comparison, and the number of agents that it matches.
-    Value { key: String, value: String, count: usize },
-    /// A key, and the number of its different values, counted up to 1000.
-    Key { key: String, values: usize },
-}
 
 /// Suggests completions for `text`, which is a partial key, a partial value, or `KEY=` followed by a partial value.
 pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {

@@ -3,7 +3,6 @@
 //! Both are read from the audit records, which have the same order on every node. Only admins see client addresses and
 //! the state before and after a change. Secrets are redacted for all roles.
 
-mod spec;
 #[cfg(test)]
 mod tests;
 
@@ -11,78 +10,22 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{AuditRecord, Role};
+use ampora_rest::activity::{Activity, ActivityList, ActivityQuery, LIST_ACTIVITY};
 use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::spec::operations;
 use crate::Api;
 use crate::http::extract::parse_time_parameter;
 use crate::http::extract::{QueryParams, ReadRequest};
 use crate::http::paging::{ListKind, PageRequest};
 use crate::http::problem::Problem;
+use crate::http::route::{Route, VIEWER};
 use crate::resources::audit::{self, ScanStep};
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
 /// scan stops only at a record that precedes `since` by more than this.
 const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
-
-/// The query of `GET /activity`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ActivityQuery {
-    /// The exact name of the actor's token.
-    #[param(example = "admin")]
-    actor: Option<String>,
-    /// The part of `action` before the dot.
-    #[param(example = "group")]
-    kind: Option<String>,
-    /// The inclusive start time, in RFC 3339 format.
-    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
-    since: Option<String>,
-    limit: Option<String>,
-    r#continue: Option<String>,
-}
-
-/// A page of activity, newest first.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ActivityList {
-    applied_index: u64,
-    r#continue: Option<String>,
-    items: Vec<Activity>,
-}
-
-/// A change by an operator, or an event of the fleet.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Activity {
-    /// The action, such as `group.put`.
-    action: Arc<str>,
-    /// The name of the actor's token; null for fleet events.
-    actor: Option<Arc<str>>,
-    /// The state after the change. Only for admins.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    after: Option<Value>,
-    at: String,
-    /// The state before the change. Only for admins.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    before: Option<Value>,
-    /// The client's address. Only for admins.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    from: Option<Arc<str>>,
-    /// The `seq` of its audit record.
-    #[schema(example = "812")]
-    id: String,
-    /// The reason for a fleet event, if any.
-    message: Option<String>,
-    /// The affected resource.
-    target: Arc<str>,
-}
 
 /// The actions that are fleet events rather than operator changes, as pairs of the name in audit records and the name
 /// in API responses.
@@ -97,8 +40,21 @@ const EVENT_ACTIONS: [(&str, &str); 8] = [
     ("rollout.succeeded", "rollout.succeeded"),
 ];
 
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_ACTIVITY, VIEWER, list)
+            .description(
+                "Lists changes by operators and fleet events: quarantined versions, finished \
+             rollouts, and nodes that went down or came back. Admins also see client addresses \
+             and the states before and after. A request scans at most 10000 records, so a \
+             filtered page may be short or empty and still have a `continue` token.",
+            )
+            .returns(200, "A page of results"),
+    ]
+}
+
 /// `GET /activity`.
-pub(crate) async fn list(
+async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ActivityQuery>,
     reader: ReadRequest,
@@ -121,8 +77,8 @@ pub(crate) async fn list(
             let is_beyond_skew = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
             return if is_beyond_skew { ScanStep::End } else { ScanStep::Skip };
         }
-        let activity = Activity::of(&record, is_admin);
-        if !activity.matches_query(&query) {
+        let activity = describe(&record, is_admin);
+        if !matches_query(&activity, &query) {
             return ScanStep::Skip;
         }
         items.push(activity);
@@ -132,36 +88,34 @@ pub(crate) async fn list(
     Ok(Json(ActivityList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
-impl Activity {
-    fn of(record: &AuditRecord, is_admin: bool) -> Activity {
-        let mut events = EVENT_ACTIONS.iter();
-        let event_names = events.find(|(audit_name, _)| **audit_name == *record.action);
-        let redacted_state = |text: &str| {
-            let mut state = audit::parse_state(text);
-            redact::json(&mut state);
-            state
-        };
-        let after = redacted_state(&record.after);
-        let message = event_names.and_then(|_| after["reason"].as_str());
-        let message = message.map(str::to_owned);
-        Activity {
-            action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
-            actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
-            at: rfc3339(record.at_ms),
-            before: is_admin.then(|| redacted_state(&record.before)),
-            from: is_admin.then(|| Arc::clone(&record.from)),
-            id: record.seq.to_string(),
-            message,
-            target: redact::shared(&record.target),
-            after: is_admin.then_some(after),
-        }
+fn describe(record: &AuditRecord, is_admin: bool) -> Activity {
+    let mut events = EVENT_ACTIONS.iter();
+    let event_names = events.find(|(audit_name, _)| **audit_name == *record.action);
+    let redacted_state = |text: &str| {
+        let mut state = audit::parse_state(text);
+        redact::json(&mut state);
+        state
+    };
+    let after = redacted_state(&record.after);
+    let message = event_names.and_then(|_| after["reason"].as_str());
+    let message = message.map(str::to_owned);
+    Activity {
+        action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
+        actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
+        at: rfc3339(record.at_ms),
+        before: is_admin.then(|| redacted_state(&record.before)),
+        from: is_admin.then(|| Arc::clone(&record.from)),
+        id: record.seq.to_string(),
+        message,
+        target: redact::shared(&record.target),
+        after: is_admin.then_some(after),
     }
+}
 
-    fn matches_query(&self, query: &ActivityQuery) -> bool {
-        let actor = query.actor.as_deref();
-        let kind = query.kind.as_deref();
-        let action_kind = self.action.split('.').next();
-        actor.is_none_or(|actor| self.actor.as_deref() == Some(actor))
-            && kind.is_none_or(|kind| action_kind == Some(kind))
-    }
+fn matches_query(activity: &Activity, query: &ActivityQuery) -> bool {
+    let actor = query.actor.as_deref();
+    let kind = query.kind.as_deref();
+    let action_kind = activity.action.split('.').next();
+    actor.is_none_or(|actor| activity.actor.as_deref() == Some(actor))
+        && kind.is_none_or(|kind| action_kind == Some(kind))
 }

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use ampora_live::state::ConfigCondition;
 use ampora_proto::excerpt::CUT;
 use ampora_raft::ids::InstanceUid;
+use ampora_rest::agents::ConfigCondition;
 
 /// Part of the supervisor's error when its collector has exited.
 const EXITED_MARKER: &str = "exited unexpectedly";

@@ -1,9 +1,9 @@
 //! `DELETE /agents/{uid}`: removes a disconnected agent from the fleet. Its history is retained.
 
-use ampora_live::state::AgentState;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{ForgetAgent, Proposal};
+use ampora_rest::agents::AgentState;
 use axum::extract::State;
 use http::StatusCode;
 
@@ -19,7 +19,7 @@ use crate::http::reject::outcome_error;
 const STEPS_MAX: usize = 64;
 
 /// `DELETE /agents/{uid}`.
-pub(crate) async fn forget(
+pub(super) async fn forget(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     write: WriteRequest,

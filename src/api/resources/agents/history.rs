@@ -4,14 +4,13 @@ use ampora_base::tasks::heavy;
 use ampora_base::timestamp::rfc3339;
 use ampora_history::reader::HistoryError;
 use ampora_raft::ids::InstanceUid;
+use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
 use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use utoipa::{IntoParams, ToSchema};
 
 use super::parse_uid;
 use crate::Api;
@@ -24,71 +23,22 @@ use crate::http::reject::read_error;
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
-/// The query of `GET /agents/{uid}/history`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct HistoryQuery {
-    /// The inclusive start time, in RFC 3339 format.
-    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
-    since: Option<String>,
-    /// The exclusive end time, in RFC 3339 format.
-    #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
-    until: Option<String>,
-    /// A comma-separated list of `connected`, `disconnected`, `health`, `description`,
-    /// `config_status`, `effective_config` and `packages`.
-    #[param(
-        pattern = "^(connected|disconnected|health|description|config_status|effective_config|packages)(,(connected|disconnected|health|description|config_status|effective_config|packages))*$",
-        example = "health"
-    )]
-    kind: Option<String>,
-    limit: Option<String>,
-    r#continue: Option<String>,
-}
-
-/// A page of history, newest first.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HistoryList {
-    items: Vec<HistoryItem>,
-    r#continue: Option<String>,
-    applied_index: u64,
-    /// Whether every store that holds part of the history responded.
-    complete: bool,
-}
-
-/// An event in an agent's history.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HistoryItem {
-    at: String,
-    /// The node that the agent was connected to.
-    node: u64,
-    /// The sequence number of the event within its stream.
-    seq: u64,
-    /// Identifies the process that recorded the event. A node starts a new stream each time it starts.
-    stream: String,
-    kind: &'static str,
-    /// The event data. Its structure depends on `kind`.
-    #[schema(value_type = std::collections::BTreeMap<String, Value>)]
-    body: Value,
-}
-
-impl HistoryItem {
-    fn of(item: Item) -> Self {
-        // Return an unparsable body as text instead of dropping the event.
-        let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
-        redact::json(&mut body);
-        Self {
-            at: rfc3339(item.position.at_ms),
-            node: item.node.0,
-            seq: item.position.seq,
-            stream: item.position.stream.to_string(),
-            kind: item.kind.as_str(),
-            body,
-        }
+fn history_item(item: Item) -> HistoryItem {
+    // Return an unparsable body as text instead of dropping the event.
+    let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+    redact::json(&mut body);
+    HistoryItem {
+        at: rfc3339(item.position.at_ms),
+        node: item.node.0,
+        seq: item.position.seq,
+        stream: item.position.stream.to_string(),
+        kind: item.kind.as_str().to_owned(),
+        body,
     }
 }
 
 /// `GET /agents/{uid}/history`.
-pub(crate) async fn history(
+pub(super) async fn history(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<HistoryQuery>,
@@ -120,7 +70,7 @@ pub(crate) async fn history(
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
-    let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
+    let items = heavy(move || items.into_iter().map(history_item).collect());
     Ok(Json(HistoryList {
         r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,

@@ -10,34 +10,23 @@ use ampora_raft::fleet::limits::{
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, SetLabels};
+use ampora_rest::agents::{Agent, LabelsQuery, ServerLabels};
+use ampora_rest::changes::WouldChange;
 use axum::Json;
 use axum::extract::State;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::parse_uid;
-use super::response::{Agent, AgentPresenter};
+use super::response::AgentPresenter;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
 use crate::http::reject::outcome_error;
+use crate::resources::groups::agent_would_change;
 use crate::resources::groups::dry_run::apply_to_copy;
-use crate::resources::groups::{WouldChange, agent_would_change};
-
-/// Query parameters of a label change.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LabelsQuery {
-    /// Reports the affected agents without changing anything.
-    dry_run: Option<bool>,
-    /// Fails the request with 409 `too_many_affected` if more than this number of agents would get another
-    /// configuration.
-    max_affected: Option<usize>,
-}
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
-pub(crate) async fn put_labels(
+pub(super) async fn put_labels(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
@@ -48,7 +37,7 @@ pub(crate) async fn put_labels(
 }
 
 /// `DELETE /agents/{uid}/labels`: removes the server labels.
-pub(crate) async fn delete_labels(
+pub(super) async fn delete_labels(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
@@ -108,7 +97,7 @@ fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Pro
 }
 
 /// Validates label syntax and size limits, and reports every violation.
-fn validate(requested: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
+fn validate(requested: ServerLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
     let mut violations = Vec::new();
     if requested.len() > SERVER_LABELS_MAX {
         violations.push((String::new(), format!("an agent may have at most {SERVER_LABELS_MAX} labels")));

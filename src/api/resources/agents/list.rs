@@ -5,21 +5,18 @@ use std::sync::Arc;
 
 use ampora_live::index::{AgentIndex, IndexedAgent, Trigrams};
 use ampora_live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
-use ampora_live::row::AgentRow;
-use ampora_live::state::AgentState;
+use ampora_live::row::agent_row;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Key, Selector};
+use ampora_rest::agents::{AgentItem, AgentList, AgentListQuery, AgentPage, AgentState};
 use axum::extract::State;
 use axum::{Extension, Json};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::faults::FaultCache;
 use super::filter::{parse_uids, query_filter, split_list};
-use super::past::{self, PastAgentList};
-use super::response::{Agent, AgentPresenter};
-use super::{authorize_selector, parse_selector};
+use super::response::{AgentPresenter, redacted_for};
+use super::{authorize_selector, parse_selector, past};
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::invalid_parameter;
@@ -31,94 +28,19 @@ use crate::http::problem::Problem;
 /// The maximum number of label keys in the query parameter `labels`.
 const LABELS_MAX: usize = 32;
 
-/// The query of `GET /agents`. An agent is listed if it meets all conditions.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AgentListQuery {
-    /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `error` and
-    /// `text`.
-    #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
-    filter: Option<String>,
-    /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a
-    /// label.
-    ///
-    /// A leading `-` sorts in descending order. An agent whose value changes between two pages may be listed twice or
-    /// skipped.
-    #[param(pattern = "^-?[^-]", example = "-last_change")]
-    sort: Option<String>,
-    /// At most 200 instance uids, separated by commas.
-    #[param(pattern = "^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}(,|$))*$")]
-    uids: Option<String>,
-    /// `row` returns the short form of each agent.
-    #[param(pattern = "^row$", example = "row")]
-    fields: Option<String>,
-    /// The labels to include in rows: at most 32 keys, separated by commas.
-    #[param(example = "env,region")]
-    labels: Option<String>,
-    /// A selector over labels, such as `env in (prod,staging), !legacy`.
-    #[param(format = "ampora-selector", min_length = 1, max_length = 4096, example = "env=prod")]
-    selector: Option<String>,
-    /// A part of the name, uid, type or version, ignoring case.
-    #[param(example = "edge")]
-    q: Option<String>,
-    /// `connected`, `stale` or `disconnected`.
-    #[param(pattern = "^(connected|stale|disconnected)$", example = "connected")]
-    state: Option<String>,
-    /// The exact name of a group.
-    #[param(example = "edge")]
-    group: Option<String>,
-    /// Lists agents from the history, as they were at this RFC 3339 time. Allows only `limit` and `continue`.
-    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
-    at: Option<String>,
-    pub(super) limit: Option<String>,
-    pub(super) r#continue: Option<String>,
-}
-
-impl AgentListQuery {
-    /// Returns the parameters that determine the items and their order, each paired with its JSON pointer for error
-    /// responses.
-    pub(super) fn criteria(&self) -> [(Option<&str>, &'static str); 8] {
-        [
-            (self.filter.as_deref(), "/query/filter"),
-            (self.sort.as_deref(), "/query/sort"),
-            (self.uids.as_deref(), "/query/uids"),
-            (self.fields.as_deref(), "/query/fields"),
-            (self.selector.as_deref(), "/query/selector"),
-            (self.q.as_deref(), "/query/q"),
-            (self.state.as_deref(), "/query/state"),
-            (self.group.as_deref(), "/query/group"),
-        ]
-    }
-}
-
-/// Current or past agents.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(untagged)]
-pub(crate) enum AgentPage {
-    /// Without `at`.
-    Current(AgentList),
-    /// With `at`.
-    Past(PastAgentList),
-}
-
-/// A page of agents.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AgentList {
-    items: Vec<AgentItem>,
-    r#continue: Option<String>,
-    applied_index: u64,
-    /// The number of agents, if the list is not filtered.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    total: Option<usize>,
-}
-
-/// An agent in full, or in its short form if `fields=row` is set.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(untagged)]
-enum AgentItem {
-    Full(Box<Agent>),
-    Row(Box<AgentRow>),
+/// Returns the parameters that determine the items and their order, each paired with its JSON pointer for error
+/// responses.
+pub(super) fn criteria_parameters(query: &AgentListQuery) -> [(Option<&str>, &'static str); 8] {
+    [
+        (query.filter.as_deref(), "/query/filter"),
+        (query.sort.as_deref(), "/query/sort"),
+        (query.uids.as_deref(), "/query/uids"),
+        (query.fields.as_deref(), "/query/fields"),
+        (query.selector.as_deref(), "/query/selector"),
+        (query.q.as_deref(), "/query/q"),
+        (query.state.as_deref(), "/query/state"),
+        (query.group.as_deref(), "/query/group"),
+    ]
 }
 
 /// The parsed conditions of a list.
@@ -146,8 +68,7 @@ impl Criteria {
             filter = filter.and(mergeable.expr()).map_err(|rule| invalid_parameter("selector", &rule))?;
         }
         let state = query.state.as_deref().map(|name| {
-            let state = AgentState::ALL.iter().copied().find(|state| state.as_str() == name);
-            state.ok_or_else(|| invalid_parameter("state", "is connected, stale or disconnected"))
+            AgentState::named(name).ok_or_else(|| invalid_parameter("state", "is connected, stale or disconnected"))
         });
         let text = query.q.as_deref().filter(|q| !q.is_empty()).map(str::to_lowercase);
         let mut trigrams = Trigrams::default();
@@ -204,7 +125,7 @@ impl Criteria {
 }
 
 /// `GET /agents`.
-pub(crate) async fn list(
+pub(super) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<AgentListQuery>,
     reader: ReadRequest,
@@ -226,7 +147,11 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         return Err(invalid_parameter("fields", "can only be `row`"));
     }
     let labels = split_list(query.labels.as_deref(), "labels", LABELS_MAX)?;
-    let page = PageRequest::new(ListKind::Agents, query.limit.as_deref(), &query.criteria().map(|(value, _)| value))?;
+    let page = PageRequest::new(
+        ListKind::Agents,
+        query.limit.as_deref(),
+        &criteria_parameters(query).map(|(value, _)| value),
+    )?;
     let after = page.after(query.r#continue.as_deref())?;
     let after = after.map(|key| SortKey::from_bytes(&key).ok_or_else(|| page.invalid_token())).transpose()?;
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
@@ -245,9 +170,9 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
     let items = agents.iter().map(|agent| {
         if query.fields.is_none() {
             let full = presenter.agent_in_state(&agent.record, agent.state);
-            return AgentItem::Full(Box::new(full.redacted_for(role)));
+            return AgentItem::Full(Box::new(redacted_for(full, role)));
         }
-        let mut row = AgentRow::of(agent, role, api.state::<FaultCache>().get(&agent.record));
+        let mut row = agent_row(agent, role, api.state::<FaultCache>().get(&agent.record));
         row.last_seen = Some(presenter.last_seen(&agent.record).0);
         row.labels.extend(labels.iter().filter_map(|key| {
             let value = Key::named(key).value(agent.visible_to(role))??;
@@ -260,6 +185,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         r#continue: next_token,
         applied_index: index.applied_index,
         total: is_unfiltered.then(|| index.total()),
+        incomplete: None,
     };
     Ok((PageKeys { page, keys }, list))
 }

@@ -3,7 +3,7 @@
 mod adoption;
 #[cfg(test)]
 mod body_tests;
-pub(crate) mod counts;
+mod counts;
 mod failure;
 pub(crate) mod faults;
 pub(crate) mod filter;
@@ -18,40 +18,116 @@ mod manage_tests;
 mod past;
 mod raw;
 pub(crate) mod response;
-mod spec;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 use std::sync::Arc;
 
-pub(crate) use adoption::adoption;
 use ampora_base::tasks::heavy;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::proposal::{NoteRead, RawBody};
 use ampora_raft::records::{AgentRecord, Role};
 use ampora_raft::selector::Selector;
+use ampora_rest::agents::{
+    Agent, BodyQuery, COUNT_AGENTS, Components, DELETE_LABELS, EffectiveConfig, FORGET_AGENT, HealthTree,
+    LIST_AGENT_HISTORY, LIST_AGENTS, PUT_LABELS, SHOW_ADOPTION, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS,
+    SHOW_EFFECTIVE_CONFIG, SUGGEST_FILTERS,
+};
 use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
-pub(crate) use forget::forget;
-pub(crate) use history::history;
-pub(crate) use labels::{delete_labels, put_labels};
-pub(crate) use list::list;
 pub(crate) use response::AgentPresenter;
 use serde_json::{Value, json};
-pub(crate) use spec::operations;
 
-use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, RawAccess};
-use self::response::Agent;
+use self::raw::RawAccess;
 use crate::Api;
 use crate::http::backend::{ReportedBodyRef, ReportedKind, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
 use crate::http::reject::read_error;
+use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
 /// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
 pub(crate) const STRIDE: usize = 1024;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_AGENTS, VIEWER, list::list)
+            .across_regions(AcrossRegions::List)
+            .description("With `at`, returns their state at that time from the history in Postgres.")
+            .returns(200, "A page of results")
+            .errors(&[Code::HistoryUnavailable, Code::HistoryUnsupported, Code::InvalidSelector]),
+        Route::new(COUNT_AGENTS, VIEWER, counts::counts)
+            .across_regions(AcrossRegions::Counts)
+            .returns(200, "The counts")
+            .errors(&[Code::Forbidden, Code::InvalidSelector]),
+        Route::new(SUGGEST_FILTERS, VIEWER, counts::suggestions)
+            .across_regions(AcrossRegions::Object)
+            .description("Keys whose value differs for each agent are suggested only if `text` names them.")
+            .returns(200, "Values and keys")
+            .errors(&[Code::Forbidden, Code::InvalidSelector]),
+        Route::new(SHOW_AGENT, VIEWER, show)
+            .across_regions(AcrossRegions::Agent)
+            .returns(200, "The agent")
+            .errors(&[Code::AgentNotFound, Code::InvalidParameter]),
+        report_route(Route::new(SHOW_EFFECTIVE_CONFIG, VIEWER, effective_config)).returns(200, "The reported files"),
+        report_route(Route::new(SHOW_AGENT_HEALTH, VIEWER, health)).returns(200, "The health tree"),
+        report_route(Route::new(SHOW_COMPONENTS, VIEWER, components)).returns(200, "The reported components"),
+        Route::new(LIST_AGENT_HISTORY, VIEWER, history::history)
+            .description(
+                "Secrets are redacted. The history of a forgotten agent is retained for \
+             `history.retention_days`. `complete` is false if a node that stores part of the \
+             history is unreachable.",
+            )
+            .returns(200, "A page of results")
+            .errors(&[Code::AgentNotFound, Code::HistoryUnavailable, Code::HistoryUnsupported, Code::InvalidParameter]),
+        Route::new(SHOW_ADOPTION, VIEWER, adoption::adoption)
+            .description(
+                "Stores nothing. Secrets become `${env:NAME}`. Known defaults of the collector, the \
+             OpAMP extension and the identity of the agent are removed.",
+            )
+            .returns(200, "The draft")
+            .errors(&[
+                Code::AgentNotFound,
+                Code::BodyUnavailable,
+                Code::InvalidParameter,
+                Code::LimitReached,
+                Code::NotReported,
+            ]),
+        Route::write(FORGET_AGENT, OPERATOR, forget::forget)
+            .description("The agent must be disconnected. Its history is retained.")
+            .returns(204, "The agent was forgotten")
+            .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::InvalidParameter]),
+        labels_route(Route::write(PUT_LABELS, OPERATOR, labels::put_labels))
+            .description(
+                "Server labels override reported labels with the same key. At most 32 are allowed. \
+             Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
+             control characters. Labels from the enrollment token are preserved.",
+            )
+            .example(json!({"team": "core"})),
+        labels_route(Route::write(DELETE_LABELS, OPERATOR, labels::delete_labels)),
+    ]
+}
+
+/// Completes a route that reads a reported body.
+fn report_route(route: Route) -> Route {
+    route
+        .across_regions(AcrossRegions::Object)
+        .description(
+            "Secrets are redacted unless an admin sets `raw`. A raw read is audited first, so it requires \
+     a quorum. Returns 503 `body_unavailable` if no reachable node stores the body.",
+        )
+        .errors(&[Code::AgentNotFound, Code::BodyUnavailable, Code::InvalidParameter, Code::NotReported])
+        .with_proposal_errors()
+}
+
+/// Completes a route that changes server labels.
+fn labels_route(route: Route) -> Route {
+    route
+        .returns(200, "The updated agent, or a preview with `dry_run`")
+        .errors(&[Code::AgentNotFound, Code::TooManyAffected])
+}
 
 /// Parses a selector in a request.
 ///
@@ -101,7 +177,7 @@ fn find_agent(view: &View, uid: &str) -> Result<Arc<AgentRecord>, Problem> {
 }
 
 /// `GET /agents/{uid}`.
-pub(crate) async fn show(
+async fn show(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     reader: ReadRequest,
@@ -110,7 +186,7 @@ pub(crate) async fn show(
     let record = find_agent(&view, &uid)?;
     let mut presenter = AgentPresenter::new(&api, &view);
     presenter.fetch_live_details(std::slice::from_ref(&record)).await;
-    Ok(Json(presenter.agent(&record).redacted_for(reader.caller.role)))
+    Ok(Json(response::redacted_for(presenter.agent(&record), reader.caller.role)))
 }
 
 /// Describes an unredacted read of `body` for its audit record.
@@ -135,13 +211,13 @@ fn body_unavailable(hash: BodyHash) -> Problem {
 }
 
 /// `GET /agents/{uid}/effective-config`.
-pub(crate) async fn effective_config(
+async fn effective_config(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<EffectiveConfig>, Problem> {
-    let access = query.authorize_raw(&reader)?;
+    let access = RawAccess::authorize(&query, &reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
     let hash = record.effective.ok_or_else(|| not_reported("an effective configuration"))?;
     let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
@@ -155,6 +231,7 @@ pub(crate) async fn effective_config(
         files: files.await.map_err(|error| read_error(&error))?,
         hash: hash.to_string(),
         redacted: !access.is_raw(),
+        region: None,
     }))
 }
 
@@ -168,7 +245,7 @@ async fn from_history(api: &Api, access: RawAccess, hash: BodyHash) -> Result<Ef
     let stored = stored.ok_or_else(|| body_unavailable(hash))?;
     let parsing = heavy(move || {
         let config = serde_json::from_str(&stored).ok();
-        config.map(EffectiveConfig::redacted_again)
+        config.map(raw::redacted_again)
     });
     let config = parsing.await.map_err(|error| read_error(&error))?;
     config.ok_or_else(|| body_unavailable(hash))
@@ -196,13 +273,13 @@ async fn read_reported_json(
 }
 
 /// `GET /agents/{uid}/health`.
-pub(crate) async fn health(
+async fn health(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<Value>, Problem> {
-    let access = query.authorize_raw(&reader)?;
+    let access = RawAccess::authorize(&query, &reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
     let health = record.health.as_ref().ok_or_else(|| not_reported("its health"))?;
     let note = raw_read_note(&record, RawBody::Health, health.body);
@@ -231,13 +308,13 @@ pub(crate) async fn health(
 }
 
 /// `GET /agents/{uid}/components`.
-pub(crate) async fn components(
+async fn components(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<Components>, Problem> {
-    let access = query.authorize_raw(&reader)?;
+    let access = RawAccess::authorize(&query, &reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
     if record.components_hash.is_none() && record.components.is_none() {
         return Err(not_reported("its components"));
@@ -252,5 +329,6 @@ pub(crate) async fn components(
         truncated: is_truncated.then_some(true),
         components,
         hash: record.components_hash.as_ref().map(hex::encode),
+        region: None,
     }))
 }

@@ -5,96 +5,54 @@ use std::collections::BTreeMap;
 use ampora_base::tasks::heavy;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::InstanceUid;
+use ampora_rest::agents::{AgentListQuery, AgentState, PastAgent, PastAgentList};
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item};
 use ampora_view::redact;
-use serde::Serialize;
 use serde_json::{Value, json};
-use utoipa::ToSchema;
 
 use super::history::history_error;
-use super::list::AgentListQuery;
+use super::list::criteria_parameters;
 use crate::Api;
 use crate::http::extract::parse_time_parameter;
 use crate::http::paging::{ListKind, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
-/// A page of agents at a past time, in UID order.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct PastAgentList {
-    items: Vec<PastAgent>,
-    r#continue: Option<String>,
-    applied_index: u64,
-    /// Whether the store was up to date. False for a replica whose primary is unreachable.
-    complete: bool,
-    /// The requested time.
-    at: String,
-}
-
-/// The state of an agent at a past time, reconstructed from history.
-#[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct PastAgent {
-    #[schema(value_type = String, format = "uuid")]
-    instance_uid: InstanceUid,
-    name: Option<String>,
-    agent_type: Option<String>,
-    agent_version: Option<String>,
-    /// `connected` or `disconnected`, according to the agent's most recent owner.
-    state: &'static str,
-    transport: Option<String>,
-    owner_node: Option<u64>,
-    #[schema(value_type = std::collections::BTreeMap<String, Value>)]
-    labels: Value,
-    /// The last reported health, in the format of history events.
-    #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
-    health: Option<Value>,
-    #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
-    config_status: Option<Value>,
-    #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
-    effective_config: Option<Value>,
-    #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
-    packages: Option<Value>,
-    /// The time of the most recent event.
-    last_change: String,
-}
-
-impl PastAgent {
-    fn of(snapshot: AgentSnapshot) -> Self {
-        let last_change_ms = snapshot.items.iter().map(|item| item.position.at_ms).max();
-        // Events are in order, so the last connect or disconnect determines the state.
-        let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
-        let last_connection_event = kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
-        let is_connected = last_connection_event == Some(EventKind::Connected);
-        let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
-        for item in snapshot.items {
-            by_kind.insert(item.kind, item);
-        }
-        let connect_event = by_kind.remove(&EventKind::Connected).filter(|_| is_connected);
-        let owner_node = connect_event.as_ref().map(|connect_event| connect_event.node.0);
-        let mut take_body = |kind| by_kind.remove(&kind).map(parse_body);
-        let mut description = take_body(EventKind::Description).unwrap_or_default();
-        let mut take_text = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
-        Self {
-            instance_uid: snapshot.agent,
-            name: take_text("name"),
-            agent_type: take_text("agent_type"),
-            agent_version: take_text("agent_version"),
-            state: if is_connected { "connected" } else { "disconnected" },
-            transport: connect_event
-                .map(parse_body)
-                .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
-            owner_node,
-            labels: match description.get_mut("labels").map(Value::take) {
-                Some(labels @ Value::Object(_)) => labels,
-                Some(_) | None => Value::Object(serde_json::Map::new()),
-            },
-            health: take_body(EventKind::Health),
-            config_status: take_body(EventKind::ConfigStatus),
-            effective_config: take_body(EventKind::EffectiveConfig),
-            packages: take_body(EventKind::Packages),
-            last_change: rfc3339(last_change_ms.unwrap_or(0)),
-        }
+fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
+    let last_change_ms = snapshot.items.iter().map(|item| item.position.at_ms).max();
+    // Events are in order, so the last connect or disconnect determines the state.
+    let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
+    let last_connection_event = kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
+    let is_connected = last_connection_event == Some(EventKind::Connected);
+    let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
+    for item in snapshot.items {
+        by_kind.insert(item.kind, item);
+    }
+    let connect_event = by_kind.remove(&EventKind::Connected).filter(|_| is_connected);
+    let owner_node = connect_event.as_ref().map(|connect_event| connect_event.node.0);
+    let mut take_body = |kind| by_kind.remove(&kind).map(parse_body);
+    let mut description = take_body(EventKind::Description).unwrap_or_default();
+    let mut take_text = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
+    PastAgent {
+        instance_uid: snapshot.agent,
+        name: take_text("name"),
+        agent_type: take_text("agent_type"),
+        agent_version: take_text("agent_version"),
+        state: if is_connected { AgentState::Connected } else { AgentState::Disconnected }.into(),
+        transport: connect_event
+            .map(parse_body)
+            .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
+        owner_node,
+        labels: match description.get_mut("labels").map(Value::take) {
+            Some(labels @ Value::Object(_)) => labels,
+            Some(_) | None => Value::Object(serde_json::Map::new()),
+        },
+        health: take_body(EventKind::Health),
+        config_status: take_body(EventKind::ConfigStatus),
+        effective_config: take_body(EventKind::EffectiveConfig),
+        packages: take_body(EventKind::Packages),
+        last_change: rfc3339(last_change_ms.unwrap_or(0)),
     }
 }
 
@@ -108,7 +66,7 @@ fn parse_body(item: Item) -> Value {
 /// Lists agents at a past time.
 pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<PastAgentList, Problem> {
     let at_ms = parse_time_parameter(at, "/query/at")?;
-    for (value, pointer) in query.criteria() {
+    for (value, pointer) in criteria_parameters(query) {
         if value.is_some() {
             let text = "filters cannot be combined with `at`";
             return Err(Problem::at(Code::HistoryUnsupported, pointer, text));
@@ -123,7 +81,7 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
     let response = api.backend.fleet_at(at_ms, after, limit);
     let found = response.await.map_err(history_error)?;
     let agents = found.agents;
-    let items = heavy(move || agents.into_iter().map(PastAgent::of).collect());
+    let items = heavy(move || agents.into_iter().map(past_agent).collect());
     Ok(PastAgentList {
         r#continue: found.next.map(|uid| page.token(uid.as_bytes())),
         items: items.await.map_err(|error| read_error(&error))?,

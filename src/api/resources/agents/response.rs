@@ -5,116 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_live::row::DesiredVersion;
-use ampora_live::state::{AgentState, ConfigCondition, StateContext};
+use ampora_live::row::desired_version;
+use ampora_live::state::{StateContext, config_condition};
 use ampora_proto::capabilities;
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
+use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, AgentState, ConfigCondition};
 use ampora_view::names::{status_name, transport_name};
 use ampora_view::redact;
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::failure;
 use super::faults::FaultCache;
 use crate::Api;
 use crate::http::backend::{LastSeen, Presence, View};
-use crate::resources::groups::WouldChange;
-
-/// One agent.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Agent {
-    #[schema(value_type = String, format = "uuid")]
-    instance_uid: InstanceUid,
-    name: Arc<str>,
-    agent_type: Arc<str>,
-    agent_version: Arc<str>,
-    state: AgentState,
-    /// `websocket` or `http`.
-    transport: Option<&'static str>,
-    /// The node that owns the agent's session.
-    owner_node: Option<u64>,
-    /// The fencing number of the session, which increases with each new owner.
-    fence: Option<u64>,
-    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
-    labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
-    /// `notin` and `!` do not match a missing label, because it may have been dropped.
-    labels_truncated: bool,
-    /// The keys of the attributes that exceeded the size limit. If there are many, only the first ones are listed.
-    labels_cut: Vec<Arc<str>>,
-    /// Labels set by operators or the enrollment token. They override reported labels.
-    server_labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// The server labels from the enrollment token. They cannot be changed while the token exists.
-    token_labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
-    capabilities: Vec<String>,
-    custom_capabilities: Vec<Arc<str>>,
-    /// Whether `custom_capabilities` exceeded the size limit. Messages can still be sent for omitted capabilities.
-    custom_capabilities_truncated: bool,
-    health: Option<AgentHealth>,
-    config: AgentConfig,
-    packages: Option<AgentPackages>,
-    /// The group that the agent belongs to.
-    group: Option<Arc<str>>,
-    first_seen: String,
-    last_seen: String,
-    /// Whether `last_seen` comes from the agent's owner instead of being estimated.
-    last_seen_exact: bool,
-    last_change: String,
-    /// True in the response to a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(super) dry_run: Option<bool>,
-    /// The affected agents. Present only in a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(super) would_change: Option<WouldChange>,
-}
-
-/// The health that an agent reports.
-#[derive(Debug, Serialize, ToSchema)]
-struct AgentHealth {
-    healthy: bool,
-    status: Arc<str>,
-    /// The last error. A long one is shortened in the middle.
-    last_error: Arc<str>,
-    /// The failing component, such as `exporter otlp/tempo in traces`, if it is known.
-    component: Option<Arc<str>>,
-    /// A hint on where to find the cause, if `last_error` does not include it.
-    hint: String,
-    since: String,
-}
-
-/// The desired and reported configuration state of an agent.
-#[derive(Debug, Serialize, ToSchema)]
-struct AgentConfig {
-    /// The `hash` of the version that the agent should run.
-    desired_hash: Option<String>,
-    desired: Option<DesiredVersion>,
-    /// The hash in the agent's latest status report.
-    reported_hash: Option<String>,
-    /// The latest status: `unset`, `applying`, `applied` or `failed`.
-    status: &'static str,
-    /// The last error reported for the desired hash.
-    error: Arc<str>,
-    /// The hash of the body that `/effective-config` returns.
-    effective_hash: Option<String>,
-    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
-    drifted: bool,
-    why: ConfigCondition,
-    /// A suggested action for the operator.
-    hint: Cow<'static, str>,
-}
-
-/// A summary of an agent's package statuses.
-#[derive(Debug, Serialize, ToSchema)]
-struct AgentPackages {
-    offered_hash: String,
-    installed: u32,
-    pending: u32,
-    failed: u32,
-}
 
 /// Builds the API representation of agents from one view of the fleet at one point in time.
 pub(crate) struct AgentPresenter<'a> {
@@ -192,8 +95,8 @@ impl<'a> AgentPresenter<'a> {
             name: description.name.clone(),
             agent_type: description.agent_type.clone(),
             agent_version: description.agent_version.clone(),
-            state,
-            transport: transport.map(transport_name),
+            state: state.into(),
+            transport: transport.map(|transport| transport_name(transport).into()),
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
             labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
@@ -221,6 +124,8 @@ impl<'a> AgentPresenter<'a> {
             last_change: rfc3339(record.last_change_ms),
             dry_run: None,
             would_change: None,
+            region: None,
+            incomplete: None,
         }
     }
 
@@ -232,24 +137,25 @@ impl<'a> AgentPresenter<'a> {
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
-        let why = ConfigCondition::of(record, &desired, &self.view.fleet, state);
+        let why = config_condition(record, &desired, &self.view.fleet, state);
         let group = desired.group.as_ref().map_or("", |group| &*group.name);
         let error = redact::shared(&record.config.error);
         let is_error_for_desired = version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
         AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
-            desired: version.map(DesiredVersion::of),
+            desired: version.map(desired_version),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, report the failure instead of the agent's latest status.
             status: status_name(if why == ConfigCondition::Failed {
                 ConfigStatus::Failed
             } else {
                 record.config.status
-            }),
+            })
+            .into(),
             error: if is_error_for_desired { Arc::clone(&error) } else { Arc::from("") },
             effective_hash: record.effective.map(|hash| hash.to_string()),
             drifted: why.is_drifted(),
-            why,
+            why: why.into(),
             hint: failure::hint(why, record.uid, &error, group),
         }
     }
@@ -279,22 +185,20 @@ fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc
     labels.collect()
 }
 
-impl Agent {
-    /// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
-    /// would save the redacted text.
-    pub(super) fn redacted_for(self, role: Role) -> Agent {
-        if role > Role::Viewer {
-            return self;
-        }
-        Agent {
-            name: redact::shared(&self.name),
-            agent_type: redact::shared(&self.agent_type),
-            agent_version: redact::shared(&self.agent_version),
-            labels: redact_labels(self.labels),
-            server_labels: redact_labels(self.server_labels),
-            token_labels: redact_labels(self.token_labels),
-            custom_capabilities: self.custom_capabilities.iter().map(redact::shared).collect(),
-            ..self
-        }
+/// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
+/// would save the redacted text.
+pub(super) fn redacted_for(agent: Agent, role: Role) -> Agent {
+    if role > Role::Viewer {
+        return agent;
+    }
+    Agent {
+        name: redact::shared(&agent.name),
+        agent_type: redact::shared(&agent.agent_type),
+        agent_version: redact::shared(&agent.agent_version),
+        labels: redact_labels(agent.labels),
+        server_labels: redact_labels(agent.server_labels),
+        token_labels: redact_labels(agent.token_labels),
+        custom_capabilities: agent.custom_capabilities.iter().map(redact::shared).collect(),
+        ..agent
     }
 }

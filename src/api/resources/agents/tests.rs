@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use ampora_live::state::{AgentState, ConfigCondition as Condition, StateContext};
+use ampora_live::state::{StateContext, config_condition};
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
     self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, VersionRef,
 };
+use ampora_rest::agents::{AgentState, ConfigCondition as Condition};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -69,9 +70,9 @@ fn drift_follows_the_latest_status_report() {
             version: Some(VersionRef { configuration: Arc::from("edge"), version: 1, hash: desired_hash }),
         };
         let (fleet, unassigned) = (Fleet::default(), Desired::default());
-        let found = Condition::of(&record, &desired, &fleet, state);
+        let found = config_condition(&record, &desired, &fleet, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
-        let unassigned_condition = Condition::of(&record, &unassigned, &fleet, state);
+        let unassigned_condition = config_condition(&record, &unassigned, &fleet, state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
         assert_eq!(found == Condition::Current, hint(found, record.uid, "", "g").is_empty());
     };

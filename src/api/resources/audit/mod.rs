@@ -1,7 +1,6 @@
 //! `/audit`: lists audit records and verifies their hash chain.
 
 mod record;
-mod spec;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -9,21 +8,18 @@ mod verify;
 use std::sync::Arc;
 
 use ampora_raft::records::AuditRecord;
+use ampora_rest::audit::{AuditList, AuditQuery, LIST_AUDIT, VERIFY_AUDIT};
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use self::record::AuditItem;
 pub(crate) use self::record::parse_state;
-pub(crate) use self::spec::operations;
-pub(crate) use self::verify::verify;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::QueryParams;
 use crate::http::extract::parse_time_parameter;
 use crate::http::paging::{ListKind, PageRequest};
 use crate::http::problem::Problem;
+use crate::http::route::{ADMIN, Route};
 
 /// Number of records per read from the store. Each read blocks a thread for a few milliseconds.
 const RECORDS_PER_READ: u64 = 256;
@@ -31,35 +27,19 @@ const RECORDS_PER_READ: u64 = 256;
 /// Maximum number of records scanned per page. The next page continues the scan.
 const SCANNED_MAX: u64 = 10_000;
 
-/// The query of `GET /audit`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AuditQuery {
-    /// The exact name of the actor's token.
-    #[param(example = "admin")]
-    actor: Option<String>,
-    /// The exact action.
-    #[param(example = "group.put")]
-    action: Option<String>,
-    /// The exact name of the affected resource.
-    #[param(example = "edge")]
-    target: Option<String>,
-    /// The inclusive start time, in RFC 3339 format.
-    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
-    since: Option<String>,
-    /// The exclusive end time, in RFC 3339 format.
-    #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
-    until: Option<String>,
-    limit: Option<String>,
-    r#continue: Option<String>,
-}
-
-/// A page of audit records, newest first.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AuditList {
-    applied_index: u64,
-    r#continue: Option<String>,
-    items: Vec<AuditItem>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_AUDIT, ADMIN, list)
+            .description(
+                "A request scans at most 10000 records, so a filtered page may be short or empty \
+             and still have a `continue` token. Unreadable records are listed as damaged \
+             regardless of the filter.",
+            )
+            .returns(200, "A page of results"),
+        Route::new(VERIFY_AUDIT, ADMIN, verify::verify)
+            .description("Checks at most 20000 records. Pass `continue` to check the next ones.")
+            .returns(200, "The result of the check"),
+    ]
 }
 
 /// The parsed filters of an audit list.
@@ -114,10 +94,7 @@ pub(crate) struct AuditRow {
 /// `GET /audit`, newest first.
 ///
 /// An unreadable record might match the filter, so it is always included, marked as damaged.
-pub(crate) async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<AuditQuery>,
-) -> Result<Json<AuditList>, Problem> {
+async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery>) -> Result<Json<AuditList>, Problem> {
     let filter = AuditFilter::parse(&query)?;
     let filters = [&query.actor, &query.action, &query.target, &query.since, &query.until];
     let page = PageRequest::new(ListKind::Audit, query.limit.as_deref(), &filters.map(|filter| filter.as_deref()))?;
@@ -126,12 +103,12 @@ pub(crate) async fn list(
     let mut items = Vec::new();
     let next_token = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
         items.push(match row {
-            Ok(Some(record)) if filter.matches(&record) => AuditItem::of(&record),
+            Ok(Some(record)) if filter.matches(&record) => record::describe(&record),
             Ok(Some(_)) => return ScanStep::Skip,
             // Retention removed the record during the scan.
             Ok(None) if seq < api.backend.view().fleet.audit().first => return ScanStep::Skip,
-            Ok(None) => AuditItem::damaged(seq, "the record is missing"),
-            Err(error) => AuditItem::damaged(seq, &error.to_string()),
+            Ok(None) => record::damaged(seq, "the record is missing"),
+            Err(error) => record::damaged(seq, &error.to_string()),
         });
         ScanStep::Take
     })

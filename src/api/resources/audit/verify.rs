@@ -1,10 +1,9 @@
 //! `GET /audit/verify`: checks that each audit record matches its hash and links to the previous record, from the
 //! oldest retained record to the newest.
 
+use ampora_rest::audit::{AuditVerification, VerifyQuery};
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::{AuditRow, RECORDS_PER_READ, decode_seq, read_rows};
 use crate::Api;
@@ -14,32 +13,6 @@ use crate::http::problem::Problem;
 
 /// Maximum number of records checked per request.
 const CHECKED_MAX: u64 = 20_000;
-
-/// The query of `GET /audit/verify`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct VerifyQuery {
-    r#continue: Option<String>,
-}
-
-/// The verification result. The chain is intact if `ok` is true and `continue` is null.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AuditVerification {
-    applied_index: u64,
-    /// The sequence number of the first invalid record.
-    broken_at: Option<u64>,
-    r#continue: Option<String>,
-    /// The sequence number of the oldest retained record.
-    first: u64,
-    /// The hash of the newest record, as stored in the fleet.
-    hash: String,
-    /// The sequence number of the newest record.
-    last: u64,
-    ok: bool,
-    /// The number of records that this request verified.
-    records: u64,
-    why: Option<String>,
-}
 
 /// The progress of a verification.
 struct VerifyProgress {
@@ -58,7 +31,7 @@ struct ChainBreak {
 }
 
 /// `GET /audit/verify`.
-pub(crate) async fn verify(
+pub(super) async fn verify(
     State(api): State<Api>,
     QueryParams(query): QueryParams<VerifyQuery>,
 ) -> Result<Json<AuditVerification>, Problem> {

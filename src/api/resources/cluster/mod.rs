@@ -17,9 +17,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_live::state::AgentState;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{self, AgentRecord, ConfigStatus};
+use ampora_rest::agents::AgentState;
 use ampora_rest::cluster::{AgentCounts, Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 pub(crate) use ampora_rest::paging::NoQuery;
 use axum::Json;

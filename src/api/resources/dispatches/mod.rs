@@ -5,7 +5,6 @@
 
 mod recipients;
 pub(crate) mod response;
-mod spec;
 mod target;
 
 use std::sync::Arc;
@@ -17,120 +16,84 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch, Proposal};
 use ampora_raft::records::{Action, Dispatch, DispatchState, Target};
 use ampora_raft::rows::RowKey;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::dispatches::{
+    self as rest, CANCEL_DISPATCH, CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, DispatchDryRun, DispatchList,
+    LIST_DISPATCHES, NewAction, NewDispatch, NewMessage, NoOptions, RestartPace, SHOW_DISPATCH,
+};
+use ampora_rest::paging::PageQuery;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{StatusCode, header};
-use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use serde_json::json;
 
 use self::recipients::Recipients;
-use self::response::{DispatchBody, DispatchList, DispatchSummary, describe_dispatch};
-pub(crate) use self::spec::operations;
-use self::target::NewTarget;
+use self::response::{describe_dispatch, summarize};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
+use crate::http::route::{OPERATOR, Route, VIEWER};
 use crate::resources::agents::STRIDE;
-use crate::resources::groups::dry_run::ChangeQuery;
 
-/// The default for `expires_in_seconds`.
-const DEFAULT_EXPIRY_SECONDS: u64 = 3600;
-
-/// Pagination parameters for dispatches and deliveries.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DispatchListQuery {
-    limit: Option<String>,
-    r#continue: Option<String>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_DISPATCHES, VIEWER, list)
+            .description("Deliveries are not included.")
+            .returns(200, "A page of results"),
+        Route::write(CREATE_DISPATCH, OPERATOR, create)
+            .description(
+                "A restart or custom message is delivered at most once, a configuration push at \
+             least once. A missing capability causes 409 if the target is one agent, and a \
+             `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
+             immediately. `agents` and `filter` skip agents that are not connected or lack the \
+                 capability. A restart of more than ten agents runs in batches, and stops when \
+                 `rollout.quarantine_failures` agents are not healthy again in time.",
+            )
+            .example(json!({
+                "action": {"restart": {}},
+                "target": {"selector": "env=staging"},
+                "expires_in_seconds": 600,
+            }))
+            .returns(202, "The dispatch with the first page of its deliveries")
+            .response_header("Location", "The path of the dispatch.")
+            .response::<DispatchDryRun>(200, "With `dry_run`, the number of recipients")
+            .errors(&[Code::AgentNotFound, Code::InvalidSelector, Code::LacksCapability, Code::TooManyAffected]),
+        Route::new(SHOW_DISPATCH, VIEWER, show).returns(200, "The dispatch").errors(&[Code::DispatchNotFound]),
+        Route::write(CANCEL_DISPATCH, OPERATOR, cancel)
+            .description("Deliveries that were already sent are not affected.")
+            .returns(200, "The dispatch with the first page of its deliveries")
+            .errors(&[Code::DispatchNotFound, Code::InvalidParameter]),
+    ]
 }
 
-/// An instruction to send to agents.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewDispatch {
-    action: NewAction,
-    target: NewTarget,
-    /// Seconds after which queued deliveries expire. Defaults to 3600.
-    #[schema(minimum = 1, maximum = 604_800, default = 3600)]
-    expires_in_seconds: Option<u64>,
-    /// Fails the request with 409 `too_many_affected` if more agents would receive the instruction.
-    max_affected: Option<usize>,
-    /// A restart of more than ten agents runs in batches unless this is `all-at-once`. Other actions have no batches.
-    pace: Option<RestartPace>,
-}
-
-/// The action to perform. Exactly one field must be set.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = NewAction, min_properties = 1, max_properties = 1)]
-struct NewAction {
-    /// Restarts the agent at most once. The restart is not repeated if the agent's node fails.
-    restart: Option<NoOptions>,
-    /// Offers the desired configuration again, even if the agent rejected it.
-    push_config: Option<NoOptions>,
-    custom_message: Option<NewMessage>,
-}
-
-/// A custom message, which the server passes on without interpreting it.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewMessage {
-    /// A custom capability that the agent announces.
-    #[schema(min_length = 1)]
-    capability: String,
-    r#type: String,
-    #[serde(default)]
-    #[schema(format = Byte)]
-    data_base64: String,
-}
-
-/// An empty object.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NoOptions {}
-
-/// How fast agents are restarted.
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-enum RestartPace {
-    /// In batches. Each batch starts once the agents of the previous batch are healthy again.
-    SlowStart,
-    /// All agents at the same time.
-    AllAtOnce,
-}
-
-impl NewAction {
-    /// Validates the action and returns it with the capability bits that it requires.
-    fn into_action(self) -> Result<(Action, u64), Problem> {
-        match (self.restart, self.push_config, self.custom_message) {
-            (Some(NoOptions {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
-            (None, Some(NoOptions {}), None) => Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
-            (None, None, Some(message)) => Ok((message.into_action()?, 0)),
-            _ => Err(Problem::at(
-                Code::ValidationFailed,
-                "/action",
-                "action must have exactly one of restart, push_config and custom_message",
-            )),
-        }
+/// Validates the action and returns it with the capability bits that it requires.
+fn parse_action(action: NewAction) -> Result<(Action, u64), Problem> {
+    match (action.restart, action.push_config, action.custom_message) {
+        (Some(NoOptions {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
+        (None, Some(NoOptions {}), None) => Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
+        (None, None, Some(message)) => Ok((parse_message(message)?, 0)),
+        _ => Err(Problem::at(
+            Code::ValidationFailed,
+            "/action",
+            "action must have exactly one of restart, push_config and custom_message",
+        )),
     }
 }
 
-impl NewMessage {
-    fn into_action(self) -> Result<Action, Problem> {
-        let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
-        if self.capability.is_empty() {
-            return Err(invalid("/action/custom_message/capability", "the capability must not be empty"));
-        }
-        let data = BASE64_STANDARD
-            .decode(self.data_base64)
-            .map_err(|_| invalid("/action/custom_message/data_base64", "the data is not base64"))?;
-        Ok(Action::CustomMessage { capability: self.capability.into(), message_type: self.r#type.into(), data })
+fn parse_message(message: NewMessage) -> Result<Action, Problem> {
+    let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
+    if message.capability.is_empty() {
+        return Err(invalid("/action/custom_message/capability", "the capability must not be empty"));
     }
+    let data = BASE64_STANDARD
+        .decode(message.data_base64)
+        .map_err(|_| invalid("/action/custom_message/data_base64", "the data is not base64"))?;
+    Ok(Action::CustomMessage { capability: message.capability.into(), message_type: message.r#type.into(), data })
 }
 
 /// Converts `expires_in_seconds` to milliseconds.
@@ -147,16 +110,16 @@ fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
 }
 
 /// `POST /dispatches`.
-pub(crate) async fn create(
+async fn create(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewDispatch = write.json()?;
     let query = query.with_max_affected(form.max_affected);
-    let (action, required_capabilities) = form.action.into_action()?;
+    let (action, required_capabilities) = parse_action(form.action)?;
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
-    let (target_choice, chosen_agents) = form.target.resolve(&api).await?;
+    let (target_choice, chosen_agents) = target::resolve(form.target, &api).await?;
     let index = api.index().await?;
     let recipients =
         Recipients::of(&index, &chosen_agents, target_choice.waits_for_disconnected(), &action, required_capabilities)
@@ -165,7 +128,7 @@ pub(crate) async fn create(
     let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
     let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
     if query.is_dry_run() || !is_replay {
-        recipients.check_max_affected(query.max_affected())?;
+        recipients.check_max_affected(query.max_affected)?;
     }
     if query.is_dry_run() {
         return Ok(Json(recipients.to_dry_run()).into_response());
@@ -244,9 +207,9 @@ fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
 }
 
 /// `GET /dispatches`, newest first, without deliveries.
-pub(crate) async fn list(
+async fn list(
     State(api): State<Api>,
-    QueryParams(query): QueryParams<DispatchListQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<DispatchList>, Problem> {
     let page = PageRequest::new(ListKind::Dispatches, query.limit.as_deref(), &[])?;
     let before = match page.after(query.r#continue.as_deref())? {
@@ -261,7 +224,7 @@ pub(crate) async fn list(
     Ok(Json(DispatchList {
         applied_index: view.applied_index,
         r#continue: next_token,
-        items: items.into_iter().map(|item| DispatchSummary::of(item)).collect(),
+        items: items.into_iter().map(|item| summarize(item)).collect(),
     }))
 }
 
@@ -272,11 +235,11 @@ fn parse_id(text: &str) -> Result<DispatchId, Problem> {
 }
 
 /// `GET /dispatches/{id}` with a page of deliveries in uid order.
-pub(crate) async fn show(
+async fn show(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
-    QueryParams(query): QueryParams<DispatchListQuery>,
-) -> Result<Json<DispatchBody>, Problem> {
+    QueryParams(query): QueryParams<PageQuery>,
+) -> Result<Json<rest::Dispatch>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
     let dispatch = view
@@ -294,11 +257,11 @@ pub(crate) async fn show(
 }
 
 /// `DELETE /dispatches/{id}`: cancels queued deliveries. Sent deliveries are not affected.
-pub(crate) async fn cancel(
+async fn cancel(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
-) -> Result<Json<DispatchBody>, Problem> {
+) -> Result<Json<rest::Dispatch>, Problem> {
     let id = parse_id(&id)?;
     let proposal = || Proposal::CancelDispatch(CancelDispatch { dispatch: id });
     let mut committed = write.propose(&api, proposal()).await?;

@@ -1,12 +1,11 @@
 //! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
 
 use ampora_live::index::AgentIndex;
-use ampora_live::state::AgentState;
 use ampora_raft::fleet::supports_action;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Action;
-use serde::Serialize;
-use utoipa::ToSchema;
+use ampora_rest::agents::AgentState;
+use ampora_rest::dispatches::{DispatchDryRun, SkipReason, SkippedAgents};
 
 use crate::http::problem::{Code, Problem};
 use crate::resources::agents::STRIDE;
@@ -22,34 +21,6 @@ pub(super) struct Recipients {
     pub(super) offline: u32,
     /// The number of agents that are skipped because they lack the capability.
     pub(super) incapable: u32,
-}
-
-/// The result of a dry run.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DispatchDryRun {
-    /// Eligible agents that are not connected. Only the targets `agent` and `selector` wait for such agents.
-    disconnected: u32,
-    /// Always true.
-    dry_run: bool,
-    /// Agents that would get the instruction.
-    eligible: usize,
-    /// The targeted agents that would not get the instruction, by reason.
-    skipped: Vec<SkippedAgents>,
-}
-
-/// Agents of the target that do not get the instruction.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct SkippedAgents {
-    count: u32,
-    reason: SkipReason,
-}
-
-/// Why agents do not get an instruction. Stale agents and unknown uids count as `offline`.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum SkipReason {
-    Offline,
-    LacksCapability,
 }
 
 /// Returns the number of skipped agents for each reason that applies to at least one agent.

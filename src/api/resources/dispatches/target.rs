@@ -12,9 +12,8 @@ use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{DispatchMove, MoveDispatch, Proposal};
 use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_raft::selector::Selector;
+use ampora_rest::dispatches::{NewTarget, UidText};
 use futures_util::future::try_join_all;
-use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::recipients::Recipients;
 use crate::Api;
@@ -37,81 +36,52 @@ const CONCURRENT_ADDS: usize = 16;
 /// evicts about 250 old deliveries to make room.
 const ADD_ATTEMPTS: usize = 8;
 
-/// The agents that receive the instruction. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NewTarget {
-    /// An instance uid. If the agent is not connected, the instruction stays queued until the dispatch expires.
-    #[schema(format = "uuid")]
-    agent: Option<String>,
-    /// All agents that match. For those that are not connected, the instruction stays queued until the dispatch
-    /// expires.
-    #[schema(format = "ampora-selector")]
-    selector: Option<String>,
-    /// Instance uids. Agents that are not connected are skipped.
-    #[schema(max_items = 10_000)]
-    agents: Option<Vec<UidText>>,
-    /// The connected agents that match this filter when the request arrives.
-    #[schema(format = "ampora-selector")]
-    filter: Option<String>,
-    /// Instance uids to exclude from `filter`.
-    #[schema(max_items = 1_000)]
-    except: Option<Vec<UidText>>,
-}
-
-/// An instance uid.
-#[derive(Deserialize, ToSchema)]
-#[schema(as = InstanceUid, format = "uuid")]
-struct UidText(String);
-
 /// How a request chooses its agents.
 pub(super) enum TargetChoice {
     One(InstanceUid),
     Many(Selection),
 }
 
-impl NewTarget {
-    /// Parses the target, and returns it with the distinct agents that it currently selects.
-    ///
-    /// # Errors
-    ///
-    /// Returns 422 for an invalid uid, selector or filter, for too many uids, and for an invalid combination of
-    /// fields.
-    pub(super) async fn resolve(self, api: &Api) -> Result<(TargetChoice, Vec<InstanceUid>), Problem> {
-        match (self.agent, self.selector, self.agents, self.filter, self.except) {
-            (Some(text), None, None, None, None) => {
-                let uid = parse_uid(&text, "/target/agent")?;
-                Ok((TargetChoice::One(uid), vec![uid]))
-            }
-            (None, Some(text), None, None, None) => {
-                let selector = parse_selector(&text, "/target/selector")?;
-                let chosen = matching_agents(api, &selector).await;
-                Ok((TargetChoice::Many(Selection::Selector(selector)), chosen))
-            }
-            (None, None, Some(texts), None, None) => {
-                let chosen = parse_uids(&texts, AGENTS_MAX, "/target/agents")?;
-                Ok((TargetChoice::Many(Selection::Agents), Vec::from_iter(chosen)))
-            }
-            (None, None, None, Some(text), except) => {
-                let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
-                // Only operators and administrators can create dispatches, and filters work the same for both roles.
-                let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
-                let scan = api.scan(move |index| {
-                    let agents = index.agents(None).filter(|agent| filter.matches(agent));
-                    agents.map(|agent| agent.uid).collect::<Vec<_>>()
-                });
-                let mut chosen = scan.await?;
-                chosen.retain(|uid| !except.contains(uid));
-                let selection =
-                    Selection::Filter { text: text.into(), excepted: u32::try_from(except.len()).unwrap_or(u32::MAX) };
-                Ok((TargetChoice::Many(selection), chosen))
-            }
-            _ => Err(Problem::at(
-                Code::ValidationFailed,
-                "/target",
-                "target must have one of agent, selector, agents and filter; except belongs to filter",
-            )),
+/// Parses the target, and returns it with the distinct agents that it currently selects.
+///
+/// # Errors
+///
+/// Returns 422 for an invalid uid, selector or filter, for too many uids, and for an invalid combination of
+/// fields.
+pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoice, Vec<InstanceUid>), Problem> {
+    match (target.agent, target.selector, target.agents, target.filter, target.except) {
+        (Some(text), None, None, None, None) => {
+            let uid = parse_uid(&text, "/target/agent")?;
+            Ok((TargetChoice::One(uid), vec![uid]))
         }
+        (None, Some(text), None, None, None) => {
+            let selector = parse_selector(&text, "/target/selector")?;
+            let chosen = matching_agents(api, &selector).await;
+            Ok((TargetChoice::Many(Selection::Selector(selector)), chosen))
+        }
+        (None, None, Some(texts), None, None) => {
+            let chosen = parse_uids(&texts, AGENTS_MAX, "/target/agents")?;
+            Ok((TargetChoice::Many(Selection::Agents), Vec::from_iter(chosen)))
+        }
+        (None, None, None, Some(text), except) => {
+            let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
+            // Only operators and administrators can create dispatches, and filters work the same for both roles.
+            let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
+            let scan = api.scan(move |index| {
+                let agents = index.agents(None).filter(|agent| filter.matches(agent));
+                agents.map(|agent| agent.uid).collect::<Vec<_>>()
+            });
+            let mut chosen = scan.await?;
+            chosen.retain(|uid| !except.contains(uid));
+            let selection =
+                Selection::Filter { text: text.into(), excepted: u32::try_from(except.len()).unwrap_or(u32::MAX) };
+            Ok((TargetChoice::Many(selection), chosen))
+        }
+        _ => Err(Problem::at(
+            Code::ValidationFailed,
+            "/target",
+            "target must have one of agent, selector, agents and filter; except belongs to filter",
+        )),
     }
 }
 

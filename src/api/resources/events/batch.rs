@@ -5,9 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
+use ampora_live::events::{AgentChange, EventBatch, EventId, LiveEvent, Subject};
 use ampora_live::index::AgentIndex;
 use ampora_raft::ids::NodeId;
+use ampora_rest::events::LiveKind;
+use ampora_rest::summary::FleetSummary;
 use serde_json::json;
 
 use crate::Api;
@@ -18,7 +20,7 @@ use crate::resources::configurations;
 use crate::resources::dispatches;
 use crate::resources::groups;
 use crate::resources::rollouts;
-use crate::resources::summary::FleetSummary;
+use crate::resources::summary;
 
 /// The state of the cluster as this node sees it at one moment. Events are the differences between two observations.
 pub(super) struct Observation {
@@ -35,7 +37,7 @@ impl Observation {
         Self {
             now: api.backend.now(),
             view: View::from(&*index),
-            summary: FleetSummary::of(api, &index, &status),
+            summary: summary::summarize(api, &index, &status),
             status,
             index,
         }
@@ -52,7 +54,7 @@ impl Observation {
             [self, other].map(|state| (state.leadership(), &state.status.voters, &state.status.learners));
         Arc::ptr_eq(&self.index, &other.index)
             && own_raft_state == other_raft_state
-            && !self.summary.differs_from(&other.summary)
+            && !summary::differ(&self.summary, &other.summary)
     }
 
     /// Returns the leader and its term, or `None` if there is no leader with a quorum.
@@ -91,7 +93,7 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
         builder.events.push(change.into());
     }
     builder.add_dispatch_events();
-    if new.summary.differs_from(&old.summary) {
+    if summary::differ(&new.summary, &old.summary) {
         builder.add(LiveKind::SummaryChanged, &new.summary);
     }
     // An agent without a description is not listed, so its changes need no event.
@@ -200,7 +202,7 @@ impl BatchBuilder<'_> {
         }
         for id in new.changed_dispatches(old) {
             if let Some(dispatch) = new.dispatch(id) {
-                self.add(LiveKind::DispatchChanged, &dispatches::response::DispatchSummary::of(dispatch));
+                self.add(LiveKind::DispatchChanged, &dispatches::response::summarize(dispatch));
             }
             self.unreported.remove(&Subject::Dispatch(id));
         }

@@ -9,17 +9,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_live::events::{EventId, EventSelection, LiveKind, Subscription};
+use ampora_live::events::{EventId, EventSelection, Subscription};
 use ampora_raft::ids::DispatchId;
 use ampora_raft::records::Role;
 use ampora_regions::frames::is_shared;
+use ampora_rest::events::{EventsQuery, LiveKind, STREAM_EVENTS};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
-use utoipa::IntoParams;
 
 use self::publish::EventBus;
 use crate::Api;
@@ -27,9 +26,9 @@ use crate::http::auth;
 use crate::http::extract::invalid_parameter;
 use crate::http::extract::{QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::agents::filter::{parse_uids, query_filter, split_list};
 use crate::resources::regions::RegionWatch;
-use crate::router::legacy::Operation;
 
 /// The media type of the stream.
 pub(crate) const MEDIA_TYPE: &str = "text/event-stream";
@@ -45,58 +44,43 @@ const CATCH_UP_PERIOD: Duration = Duration::from_millis(20);
 /// The maximum number of items in `kinds`.
 const KINDS_MAX: usize = 32;
 
-/// The query of `GET /events`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct EventsQuery {
-    /// Comma-separated event kinds, or prefixes that end with `*`. Defaults to all kinds. `resync` is always sent.
-    #[param(example = "agent.*,rollout.changed")]
-    kinds: Option<String>,
-    /// Limits agent events to matching agents. An agent that stops matching is sent once more, with `"matches": false`.
-    #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy")]
-    filter: Option<String>,
-    /// Limits agent events to these instance uids: at most 200, separated by commas.
-    uids: Option<String>,
-    /// Adds `delivery.changed` for the dispatch with this id.
-    dispatch: Option<u64>,
-    /// Continues after the event with this ID, which any node may have issued. The header `Last-Event-ID` takes
-    /// precedence.
-    after: Option<String>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::new(STREAM_EVENTS, VIEWER, subscribe).across_regions(AcrossRegions::Events).tag("agents").description("Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, and the \
+             last event of a batch has an `id`. After `resync` the client has to read its lists again. The stream ends \
+             when the caller loses access or the node stops. A node serves 1000 streams.").response_as::<String>(200, MEDIA_TYPE, "An endless stream").errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded])]
 }
 
-impl EventsQuery {
-    /// Converts the query into the description of the events that the client receives.
-    fn selection(&self, role: Role) -> Result<EventSelection, Problem> {
-        let patterns = split_list(self.kinds.as_deref(), "kinds", KINDS_MAX)?;
-        let matches_kind = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
-            Some(prefix) => kind.as_str().starts_with(prefix),
-            None => kind.as_str() == pattern,
-        };
-        let mut kinds = LiveKind::ALL.to_vec();
-        if !patterns.iter().all(|pattern| kinds.iter().any(|kind| matches_kind(pattern, kind))) {
-            let valid_kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
-            return Err(invalid_parameter(
-                "kinds",
-                &format!("lists prefixes such as agent.*, or {}", valid_kinds.join(", ")),
-            ));
-        }
-        kinds.retain(|kind| {
-            patterns.is_empty()
-                || *kind == LiveKind::DeliveryChanged
-                || patterns.iter().any(|pattern| matches_kind(pattern, kind))
-        });
-        Ok(EventSelection {
-            role,
-            kinds,
-            filter: query_filter(self.filter.as_deref(), role)?,
-            uids: self.uids.as_deref().map(parse_uids).transpose()?,
-            dispatch: self.dispatch.map(DispatchId),
-        })
+/// Converts the query into the description of the events that the client receives.
+fn selection(query: &EventsQuery, role: Role) -> Result<EventSelection, Problem> {
+    let patterns = split_list(query.kinds.as_deref(), "kinds", KINDS_MAX)?;
+    let matches_kind = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
+        Some(prefix) => kind.as_str().starts_with(prefix),
+        None => kind.as_str() == pattern,
+    };
+    let mut kinds = LiveKind::ALL.to_vec();
+    if !patterns.iter().all(|pattern| kinds.iter().any(|kind| matches_kind(pattern, kind))) {
+        let valid_kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+        return Err(invalid_parameter(
+            "kinds",
+            &format!("lists prefixes such as agent.*, or {}", valid_kinds.join(", ")),
+        ));
     }
+    kinds.retain(|kind| {
+        patterns.is_empty()
+            || *kind == LiveKind::DeliveryChanged
+            || patterns.iter().any(|pattern| matches_kind(pattern, kind))
+    });
+    Ok(EventSelection {
+        role,
+        kinds,
+        filter: query_filter(query.filter.as_deref(), role)?,
+        uids: query.uids.as_deref().map(parse_uids).transpose()?,
+        dispatch: query.dispatch.map(DispatchId),
+    })
 }
 
 /// `GET /events`.
-pub(crate) async fn subscribe(
+async fn subscribe(
     State(api): State<Api>,
     QueryParams(query): QueryParams<EventsQuery>,
     reader: ReadRequest,
@@ -106,7 +90,7 @@ pub(crate) async fn subscribe(
     // Release the permit for concurrent requests, because streams have their own limit.
     request.extensions_mut().remove::<crate::http::request_layer::RequestPermit>();
     let role = reader.caller.role;
-    let mut selection = query.selection(role)?;
+    let mut selection = selection(&query, role)?;
     if reader.caller.credential == auth::Credential::Region {
         selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
@@ -209,18 +193,4 @@ impl OpenStream {
         let _ = tokio::time::timeout(CATCH_UP_TIMEOUT + self.api.settings.event_batch_interval, catch_up).await;
         self.subscription.resume(id);
     }
-}
-
-/// Returns the OpenAPI operation of this module.
-pub(crate) fn operation() -> Operation {
-    Operation::get("/api/v1/events", "stream_events", "Follow the changes of the whole cluster")
-        .tag("agents")
-        .description(
-            "Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, and the \
-             last event of a batch has an `id`. After `resync` the client has to read its lists again. The stream ends \
-             when the caller loses access or the node stops. A node serves 1000 streams.",
-        )
-        .query::<EventsQuery>()
-        .response_as::<String>(200, MEDIA_TYPE, "An endless stream")
-        .errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded])
 }

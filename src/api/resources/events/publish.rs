@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
-use ampora_live::state::Condition;
 use ampora_live::trend::{HealthSample, Trend};
+use ampora_rest::agents::Condition;
 use tokio::sync::{Mutex, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;

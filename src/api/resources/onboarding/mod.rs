@@ -6,65 +6,27 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, OnboardingStep, SHOW_ONBOARDING};
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use self::texts::Kind;
 use crate::Api;
 use crate::http::browser::RequestedUrl;
 use crate::http::extract::{PathParams, QueryParams};
 use crate::http::problem::{Code, Problem};
-use crate::router::legacy::Operation;
-
-/// The query of `GET /onboarding/{kind}`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct OnboardingQuery {
-    /// Labels that the agent should report, as a JSON object of strings.
-    #[param(example = "{\"env\": \"prod\"}")]
-    labels: Option<String>,
-}
-
-/// Instructions for connecting an agent.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Onboarding {
-    about: &'static str,
-    /// The time on this node. An agent with a later `first_seen` first connected after this request.
-    at: String,
-    /// The WebSocket URL for agents.
-    endpoint: String,
-    /// Whether agents need an enrollment token. If so, `{{token}}` marks its place in the steps.
-    needs_token: bool,
-    /// A reason why the agent might not reach the endpoint.
-    note: Option<&'static str>,
-    steps: Vec<Step>,
-}
-
-/// A file to save or a command to run.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = OnboardingStep)]
-struct Step {
-    text: String,
-    title: &'static str,
-}
+use crate::http::route::{Route, VIEWER};
 
 const LOOPBACK_NOTE: &str =
     "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
 
-pub(crate) fn operations() -> Vec<Operation> {
-    vec![
-        Operation::get("/api/v1/onboarding/{kind}", "show_onboarding", "Instructions for connecting an agent")
-            .query::<OnboardingQuery>()
-            .response::<Onboarding>(200, "The instructions"),
-    ]
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::new(SHOW_ONBOARDING, VIEWER, show).returns(200, "The instructions")]
 }
 
 /// `GET /onboarding/{kind}`.
-pub(crate) async fn show(
+async fn show(
     State(api): State<Api>,
-    PathParams(kind): PathParams<Kind>,
+    PathParams(kind): PathParams<AgentKind>,
     QueryParams(query): QueryParams<OnboardingQuery>,
     url: RequestedUrl,
 ) -> Result<Json<Onboarding>, Problem> {
@@ -78,7 +40,7 @@ pub(crate) async fn show(
     let scheme = if is_tls { "wss" } else { "ws" };
     let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
     let needs_token = api.settings.agents_enroll;
-    let steps = kind.steps().iter().map(|&(title, text)| {
+    let steps = texts::steps(kind).iter().map(|&(title, text)| {
         let lines = text.split_inclusive('\n').filter(|line| needs_token || !line.contains("{{token}}"));
         // The labels are inserted as JSON, which is valid YAML and escapes any special characters.
         let text = lines
@@ -87,16 +49,16 @@ pub(crate) async fn show(
             .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
             .replace("{{insecure}}", &(!is_tls).to_string())
             .replace("{{labels}}", &serde_json::json!(labels).to_string());
-        Step { text, title }
+        OnboardingStep { text, title: title.to_owned() }
     });
     let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     Ok(Json(Onboarding {
-        about: kind.about(),
+        about: texts::about(kind).to_owned(),
         at: rfc3339(api.backend.now().wall_ms),
         steps: steps.collect(),
         endpoint,
         needs_token,
-        note: is_loopback.then_some(LOOPBACK_NOTE),
+        note: is_loopback.then(|| LOOPBACK_NOTE.to_owned()),
     }))
 }
 

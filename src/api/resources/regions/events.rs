@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_live::events::{LiveKind, encode};
+use ampora_live::events::encode;
 use ampora_regions::cursor::Cursor;
 use ampora_regions::frames::{EventData, Frame, FrameParser, is_shared};
 use ampora_regions::{CallError, RegionEvents};
 use ampora_rest::endpoint::Request;
+use ampora_rest::events::LiveKind;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::{join_all, ready};

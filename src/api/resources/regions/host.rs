@@ -29,7 +29,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::route::{OPERATOR, Route};
 use crate::resources::groups::dry_run::apply_to_copy;
 use crate::resources::rollouts;
-use crate::resources::summary::FleetSummary;
+use crate::resources::summary::summarize;
 
 /// The time limit for receiving a request body when a caller accepts an invitation or sends its roster.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -152,7 +152,7 @@ async fn propose(api: &Api, parts: &Parts, cluster: &str, proposal: Proposal) ->
 
 /// Builds the answer to the cluster called `invited`: its grant, and this cluster's roster and summary.
 async fn contact_response(api: &Api, invited: Arc<str>, grant: Grant) -> Result<Json<Contact>, Problem> {
-    let summary = FleetSummary::of(api, &*api.index().await?, &api.backend.status());
+    let summary = summarize(api, &*api.index().await?, &api.backend.status());
     Ok(Json(Contact {
         invited,
         grant: wire::grant_name(grant),

@@ -10,21 +10,9 @@ use crate::http::problem::Code;
 use crate::http::route::AcrossRegions;
 
 /// The schemas that get the field `region`.
-const SCHEMAS_WITH_REGION: [&str; 10] = [
-    "Agent",
-    "AgentRow",
-    "Components",
-    "Concern",
-    "EffectiveConfig",
-    "Group",
-    "HealthTree",
-    "Rollout",
-    "RolloutPreview",
-    "SuggestionList",
-];
+const SCHEMAS_WITH_REGION: [&str; 3] = ["Group", "Rollout", "RolloutPreview"];
 /// The schemas that get the field `incomplete`.
-const SCHEMAS_WITH_INCOMPLETE: [&str; 6] =
-    ["Agent", "AgentList", "CountsByKey", "FleetSummary", "GroupList", "RolloutList"];
+const SCHEMAS_WITH_INCOMPLETE: [&str; 2] = ["GroupList", "RolloutList"];
 
 /// Returns the parameter `region` and its errors.
 pub(crate) fn describe_parameter(route_kind: AcrossRegions) -> (Value, Vec<Code>) {

@@ -8,9 +8,8 @@ use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{Rollout, RolloutRecord, RolloutState};
+use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_view::redact;
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::http::backend::{Now, RaftStatus};
 
@@ -18,34 +17,6 @@ use crate::http::backend::{Now, RaftStatus};
 const CONCERNS_MAX: usize = 50;
 /// The maximum number of quarantines and paused rollouts in a summary.
 const GROUP_CONCERNS_MAX: usize = 25;
-
-/// How urgent a problem is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum ConcernSeverity {
-    Error,
-    Warning,
-}
-
-/// A problem that an operator has to solve.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Concern {
-    /// `no_quorum`, `config_failed`, `unhealthy`, `node_down`, `quarantined`, `rollout_paused`, `silent`,
-    /// `backup_overdue` or `no_capability`.
-    code: &'static str,
-    severity: ConcernSeverity,
-    /// The problem in one sentence.
-    text: String,
-    /// The redacted message of one agent. The messages of the other agents differ from it only in numbers, uids and
-    /// addresses.
-    message: Option<Arc<str>>,
-    agents: usize,
-    /// At most 10 of the affected groups.
-    groups: Vec<Arc<str>>,
-    since: String,
-    /// A filter for the affected agents.
-    filter: Option<String>,
-}
 
 /// Lists the current problems, errors before warnings. If there are too many, agent problems are dropped first.
 pub(super) fn concerns(
@@ -59,8 +30,8 @@ pub(super) fn concerns(
     let last_leader_contact_wall_ms = now.wall_ms.saturating_sub(status.leader_contact_ms.unwrap_or(0));
     let no_quorum = (!status.quorum).then(|| Concern {
         severity: ConcernSeverity::Error,
-        ..Concern::warning(
-            "no_quorum",
+        ..warning(
+            ConcernCode::NoQuorum,
             "The cluster has no quorum and accepts no changes".to_owned(),
             last_leader_contact_wall_ms,
         )
@@ -69,88 +40,89 @@ pub(super) fn concerns(
         let text = format!("Node {} is down", fleet.node(*id)?.name);
         let lost_ms = fleet.liveness(*id).and_then(|liveness| liveness.lost_ms);
         let since_ms = lost_ms.map(|lost_ms| now.wall_ms.saturating_sub(now.fleet_ms.saturating_sub(lost_ms)));
-        Some(Concern::warning("node_down", text, since_ms.unwrap_or(last_leader_contact_wall_ms)))
+        Some(warning(ConcernCode::NodeDown, text, since_ms.unwrap_or(last_leader_contact_wall_ms)))
     });
     let backup = backup_overdue.map(|overdue| {
         let since_ms = now.wall_ms.saturating_sub(overdue.as_secs() * 1000);
-        Concern::warning("backup_overdue", "The scheduled backup is overdue".to_owned(), since_ms)
+        warning(ConcernCode::BackupOverdue, "The scheduled backup is overdue".to_owned(), since_ms)
     });
-    let quarantines = fleet.rollouts().filter_map(|rollout| Concern::of_quarantine(fleet, rollout));
-    let pauses = fleet.open_rollouts().filter_map(|rollout| Concern::of_paused_rollout(rollout));
+    let quarantines = fleet.rollouts().filter_map(|rollout| of_quarantine(fleet, rollout));
+    let pauses = fleet.open_rollouts().filter_map(|rollout| of_paused_rollout(rollout));
     let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
     let candidates = no_quorum
         .into_iter()
         .chain(node_concerns)
         .chain(backup)
         .chain(group_concerns)
-        .chain(index.problems().map(Concern::of_agents));
+        .chain(index.problems().map(of_agents));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();
-    concerns.sort_by_key(|concern| concern.severity);
+    concerns.sort_by(|a, b| a.severity.cmp(&b.severity));
     concerns
 }
 
-impl Concern {
-    /// Returns the fields that are compared to decide whether the summary has changed.
-    pub(super) fn compared_fields(&self) -> impl PartialEq {
-        (&self.text, &self.message, self.agents, &self.groups)
-    }
+/// Returns the fields that are compared to decide whether the summary has changed.
+pub(super) fn compared_fields(concern: &Concern) -> impl PartialEq {
+    (&concern.text, &concern.message, concern.agents, &concern.groups)
+}
 
-    fn warning(code: &'static str, text: String, since_ms: u64) -> Self {
-        Self {
-            code,
-            severity: ConcernSeverity::Warning,
-            text,
-            message: None,
-            agents: 0,
-            groups: Vec::new(),
-            since: rfc3339(since_ms),
-            filter: None,
+fn warning(code: ConcernCode, text: String, since_ms: u64) -> Concern {
+    Concern {
+        code,
+        severity: ConcernSeverity::Warning,
+        text,
+        message: None,
+        agents: 0,
+        groups: Vec::new(),
+        since: rfc3339(since_ms),
+        filter: None,
+        region: None,
+    }
+}
+
+/// Returns a concern if the next version of the rollout's group is quarantined.
+fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Concern> {
+    let next = fleet.group(&rollout.group)?.assignment.as_ref()?.next.as_ref()?;
+    let quarantine = rollout.quarantined.iter().find(|quarantine| quarantine.version.hash == next.hash)?;
+    let text = format!("{}@{} is quarantined in {}", next.configuration, next.version, rollout.group);
+    Some(Concern {
+        message: Some(redact::text(quarantine.message()).into()),
+        agents: quarantine.failures as usize,
+        groups: vec![Arc::clone(&rollout.group)],
+        ..warning(ConcernCode::Quarantined, text, quarantine.since_ms)
+    })
+}
+
+fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Concern> {
+    let RolloutRecord { to, group, .. } = rollout;
+    (rollout.state == RolloutState::Paused).then(|| {
+        let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
+        Concern { groups: vec![Arc::clone(group)], ..warning(ConcernCode::RolloutPaused, text, rollout.changed_ms) }
+    })
+}
+
+fn of_agents(problem: SharedProblem) -> Concern {
+    let (code, singular, plural) = match problem.kind {
+        ProblemKind::ConfigFailed => {
+            (ConcernCode::ConfigFailed, "failed to apply its configuration", "failed to apply their configuration")
         }
-    }
-
-    /// Returns a concern if the next version of the rollout's group is quarantined.
-    fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Self> {
-        let next = fleet.group(&rollout.group)?.assignment.as_ref()?.next.as_ref()?;
-        let quarantine = rollout.quarantined.iter().find(|quarantine| quarantine.version.hash == next.hash)?;
-        let text = format!("{}@{} is quarantined in {}", next.configuration, next.version, rollout.group);
-        Some(Self {
-            message: Some(redact::text(quarantine.message()).into()),
-            agents: quarantine.failures as usize,
-            groups: vec![Arc::clone(&rollout.group)],
-            ..Self::warning("quarantined", text, quarantine.since_ms)
-        })
-    }
-
-    fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Self> {
-        let RolloutRecord { to, group, .. } = rollout;
-        (rollout.state == RolloutState::Paused).then(|| {
-            let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
-            Self { groups: vec![Arc::clone(group)], ..Self::warning("rollout_paused", text, rollout.changed_ms) }
-        })
-    }
-
-    fn of_agents(problem: SharedProblem) -> Self {
-        let (code, singular, plural) = match problem.kind {
-            ProblemKind::ConfigFailed => {
-                ("config_failed", "failed to apply its configuration", "failed to apply their configuration")
-            }
-            ProblemKind::Unhealthy => ("unhealthy", "is unhealthy", "are unhealthy"),
-            ProblemKind::Silent => ("silent", "has stopped sending heartbeats", "have stopped sending heartbeats"),
-            ProblemKind::NoCapability => {
-                ("no_capability", "does not accept remote configuration", "do not accept remote configuration")
-            }
-        };
-        let text = match problem.agents {
-            1 => format!("1 agent {singular}"),
-            agents => format!("{agents} agents {plural}"),
-        };
-        Self {
-            severity: if problem.kind.is_error() { ConcernSeverity::Error } else { ConcernSeverity::Warning },
-            message: problem.message,
-            agents: problem.agents,
-            groups: problem.groups,
-            filter: Some(problem.filter),
-            ..Self::warning(code, text, problem.since_ms)
+        ProblemKind::Unhealthy => (ConcernCode::Unhealthy, "is unhealthy", "are unhealthy"),
+        ProblemKind::Silent => {
+            (ConcernCode::Silent, "has stopped sending heartbeats", "have stopped sending heartbeats")
         }
+        ProblemKind::NoCapability => {
+            (ConcernCode::NoCapability, "does not accept remote configuration", "do not accept remote configuration")
+        }
+    };
+    let text = match problem.agents {
+        1 => format!("1 agent {singular}"),
+        agents => format!("{agents} agents {plural}"),
+    };
+    Concern {
+        severity: if problem.kind.is_error() { ConcernSeverity::Error } else { ConcernSeverity::Warning },
+        message: problem.message,
+        agents: problem.agents,
+        groups: problem.groups,
+        filter: Some(problem.filter),
+        ..warning(code, text, problem.since_ms)
     }
 }

@@ -1,5 +1,6 @@
 //! Descriptions of the parameters and headers that operations share.
 
+use ampora_rest::onboarding::AgentKind;
 use serde_json::{Value, json};
 use utoipa::openapi::path::Parameter;
 
@@ -24,11 +25,7 @@ pub(super) fn describe_path_parameter(path: &str, name: &str) -> Option<Value> {
             json!({"type": "string", "pattern": NAME_PATTERN}),
             "edge",
         ),
-        "kind" => (
-            "The kind of agent.",
-            json!({"type": "string", "enum": ["supervisor", "extension", "kubernetes", "client"]}),
-            "supervisor",
-        ),
+        "kind" => ("The kind of agent.", json!({"type": "string", "enum": AgentKind::ALL}), "supervisor"),
         "version" => (
             "A version number, starting at 1, or `newest`.",
             json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),

@@ -1,0 +1,66 @@
+//! `/activity`: changes by operators and events of the fleet.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
+
+endpoints! {
+    /// List activity, newest first
+    LIST_ACTIVITY = GET "/api/v1/activity" query(ActivityQuery) -> ActivityList;
+}
+
+/// The query of `GET /activity`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct ActivityQuery {
+    /// The exact name of the actor's token.
+    #[param(example = "admin")]
+    pub actor: Option<String>,
+    /// The part of `action` before the dot.
+    #[param(example = "group")]
+    pub kind: Option<String>,
+    /// The inclusive start time, in RFC 3339 format.
+    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
+    pub since: Option<String>,
+    pub limit: Option<String>,
+    pub r#continue: Option<String>,
+}
+
+/// A page of activity, newest first.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ActivityList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<Activity>,
+}
+
+/// A change by an operator, or an event of the fleet.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Activity {
+    /// The action, such as `group.put`.
+    pub action: Arc<str>,
+    /// The name of the actor's token; null for fleet events.
+    pub actor: Option<Arc<str>>,
+    /// The state after the change. Only for admins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub after: Option<Value>,
+    pub at: String,
+    /// The state before the change. Only for admins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub before: Option<Value>,
+    /// The client's address. Only for admins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub from: Option<Arc<str>>,
+    /// The `seq` of its audit record.
+    #[schema(example = "812")]
+    pub id: String,
+    /// The reason for a fleet event, if any.
+    pub message: Option<String>,
+    /// The affected resource.
+    pub target: Arc<str>,
+}

@@ -1,0 +1,140 @@
+//! An agent in full, and its server labels.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use uuid::Uuid;
+
+use super::{AgentState, ConfigCondition, ConfigStatus, Transport};
+use crate::OrOther;
+use crate::changes::WouldChange;
+use crate::regions::MissingRegion;
+
+/// One agent.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Agent {
+    #[schema(value_type = String, format = "uuid")]
+    pub instance_uid: Uuid,
+    pub name: Arc<str>,
+    pub agent_type: Arc<str>,
+    pub agent_version: Arc<str>,
+    #[schema(value_type = AgentState)]
+    pub state: OrOther<AgentState>,
+    #[schema(value_type = Option<Transport>)]
+    pub transport: Option<OrOther<Transport>>,
+    /// The node that owns the agent's session.
+    pub owner_node: Option<u64>,
+    /// The fencing number of the session, which increases with each new owner.
+    pub fence: Option<u64>,
+    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
+    /// `notin` and `!` do not match a missing label, because it may have been dropped.
+    pub labels_truncated: bool,
+    /// The keys of the attributes that exceeded the size limit. If there are many, only the first ones are listed.
+    pub labels_cut: Vec<Arc<str>>,
+    /// Labels set by operators or the enrollment token. They override reported labels.
+    pub server_labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// The server labels from the enrollment token. They cannot be changed while the token exists.
+    pub token_labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
+    pub capabilities: Vec<String>,
+    pub custom_capabilities: Vec<Arc<str>>,
+    /// Whether `custom_capabilities` exceeded the size limit. Messages can still be sent for omitted capabilities.
+    pub custom_capabilities_truncated: bool,
+    pub health: Option<AgentHealth>,
+    pub config: AgentConfig,
+    pub packages: Option<AgentPackages>,
+    /// The group that the agent belongs to.
+    pub group: Option<Arc<str>>,
+    pub first_seen: String,
+    pub last_seen: String,
+    /// Whether `last_seen` comes from the agent's owner instead of being estimated.
+    pub last_seen_exact: bool,
+    pub last_change: String,
+    /// True in the response to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub dry_run: Option<bool>,
+    /// The affected agents. Present only in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub would_change: Option<WouldChange>,
+    /// With `region`: the name of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+    /// With `region`: the regions whose data is missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub incomplete: Option<Vec<MissingRegion>>,
+}
+
+/// The health that an agent reports.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct AgentHealth {
+    pub healthy: bool,
+    pub status: Arc<str>,
+    /// The last error. A long one is shortened in the middle.
+    pub last_error: Arc<str>,
+    /// The failing component, such as `exporter otlp/tempo in traces`, if it is known.
+    pub component: Option<Arc<str>>,
+    /// A hint on where to find the cause, if `last_error` does not include it.
+    pub hint: String,
+    pub since: String,
+}
+
+/// The desired and reported configuration state of an agent.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct AgentConfig {
+    /// The `hash` of the version that the agent should run.
+    pub desired_hash: Option<String>,
+    pub desired: Option<DesiredVersion>,
+    /// The hash in the agent's latest status report.
+    pub reported_hash: Option<String>,
+    #[schema(value_type = ConfigStatus)]
+    pub status: OrOther<ConfigStatus>,
+    /// The last error reported for the desired hash.
+    pub error: Arc<str>,
+    /// The hash of the body that `/effective-config` returns.
+    pub effective_hash: Option<String>,
+    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
+    pub drifted: bool,
+    #[schema(value_type = ConfigCondition)]
+    pub why: OrOther<ConfigCondition>,
+    /// A suggested action for the operator.
+    pub hint: Cow<'static, str>,
+}
+
+/// A summary of an agent's package statuses.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct AgentPackages {
+    pub offered_hash: String,
+    pub installed: u32,
+    pub pending: u32,
+    pub failed: u32,
+}
+
+/// A version by name and number.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DesiredVersion {
+    pub name: Arc<str>,
+    pub version: u32,
+}
+
+/// Query parameters of a label change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct LabelsQuery {
+    /// Reports the affected agents without changing anything.
+    pub dry_run: Option<bool>,
+    /// Fails the request with 409 `too_many_affected` if more than this number of agents would get another
+    /// configuration.
+    pub max_affected: Option<usize>,
+}
+
+/// The labels that operators set for an agent, by key.
+pub type ServerLabels = BTreeMap<String, String>;

@@ -1,0 +1,73 @@
+//! The names of the states of an agent and of its configuration.
+
+closed_enum! {
+    /// Whether an agent can be reached.
+    AgentState {
+        /// The agent has a valid session.
+        Connected = "connected",
+        /// The agent has stopped sending messages, or has lost its node and is expected to reconnect.
+        Stale = "stale",
+        /// The agent has left, or has been stale for too long.
+        Disconnected = "disconnected",
+    }
+}
+
+closed_enum! {
+    /// The combined state and health of an agent, ordered from worst to best. These are the values of the filter key
+    /// `state`.
+    Condition {
+        Unhealthy = "unhealthy",
+        Stale = "stale",
+        Disconnected = "disconnected",
+        /// The agent is connected and reports no health.
+        Unknown = "unknown",
+        Healthy = "healthy",
+    }
+}
+
+closed_enum! {
+    /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
+    ConfigCondition {
+        /// The desired version failed on the agent.
+        Failed = "failed",
+        /// The next version of the group failed on too many agents.
+        Quarantined = "quarantined",
+        /// The agent has not confirmed the desired version yet.
+        Applying = "applying",
+        /// The rollout has not reached the agent yet.
+        Waiting = "waiting",
+        /// The agent is not connected. It is offered the desired version when it reconnects.
+        Offline = "offline",
+        /// The agent does not accept remote configuration.
+        NoCapability = "no_capability",
+        /// The agent runs the version of its group.
+        Current = "current",
+        /// No configuration is assigned to the agent.
+        Unmanaged = "unmanaged",
+    }
+}
+
+impl ConfigCondition {
+    /// Returns `true` if the agent accepts configuration and has not confirmed the desired version.
+    pub fn is_drifted(self) -> bool {
+        matches!(self, Self::Failed | Self::Applying | Self::Offline)
+    }
+}
+
+closed_enum! {
+    /// The status of a configuration that an agent reports.
+    ConfigStatus {
+        Unset = "unset",
+        Applying = "applying",
+        Applied = "applied",
+        Failed = "failed",
+    }
+}
+
+closed_enum! {
+    /// How an agent is connected.
+    Transport {
+        WebSocket = "websocket",
+        Http = "http",
+    }
+}

@@ -1,0 +1,119 @@
+//! `/summary`: an overview of the fleet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::paging::NoQuery;
+use crate::regions::MissingRegion;
+
+endpoints! {
+    /// Show counts, problems and the trend of the fleet
+    SHOW_SUMMARY = GET "/api/v1/summary" query(NoQuery) -> FleetSummary;
+}
+
+named_enum! {
+    /// How urgent a problem is.
+    ConcernSeverity {
+        Error = "error",
+        Warning = "warning",
+    }
+}
+
+named_enum! {
+    /// The kind of a problem.
+    ConcernCode {
+        NoQuorum = "no_quorum",
+        ConfigFailed = "config_failed",
+        Unhealthy = "unhealthy",
+        NodeDown = "node_down",
+        Quarantined = "quarantined",
+        RolloutPaused = "rollout_paused",
+        Silent = "silent",
+        BackupOverdue = "backup_overdue",
+        NoCapability = "no_capability",
+    }
+}
+
+/// The state of the fleet.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct FleetSummary {
+    pub agents: AgentTotals,
+    /// Numbers of agents by the values of the filter key `config`.
+    pub config: BTreeMap<String, usize>,
+    pub rollouts: RolloutTotals,
+    pub cluster: ClusterSummary,
+    /// At most 50 problems that an operator has to solve, the most severe first.
+    pub attention: Vec<Concern>,
+    /// Data points for the last 24 hours, or since this node started if that is shorter. Empty in the event stream.
+    pub trend: Vec<TrendPoint>,
+    pub applied_index: u64,
+    /// With `region`: the regions whose data is missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub incomplete: Option<Vec<MissingRegion>>,
+}
+
+/// Numbers of agents by the values of the filter key `state`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AgentTotals {
+    pub total: usize,
+    pub healthy: usize,
+    pub unhealthy: usize,
+    pub unknown: usize,
+    pub stale: usize,
+    pub disconnected: usize,
+}
+
+/// Numbers of open rollouts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutTotals {
+    pub running: usize,
+    pub paused: usize,
+}
+
+/// The state of the cluster, as seen from this node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterSummary {
+    /// Null while the cluster has no name.
+    pub name: Option<Arc<str>>,
+    pub quorum: bool,
+    pub nodes: usize,
+    pub live: usize,
+    /// The name of the leader.
+    pub leader: Option<Arc<str>>,
+}
+
+/// A problem that an operator has to solve.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Concern {
+    pub code: ConcernCode,
+    pub severity: ConcernSeverity,
+    /// The problem in one sentence.
+    pub text: String,
+    /// The redacted message of one agent. The messages of the other agents differ from it only in numbers, uids and
+    /// addresses.
+    pub message: Option<Arc<str>>,
+    pub agents: usize,
+    /// At most 10 of the affected groups.
+    pub groups: Vec<Arc<str>>,
+    pub since: String,
+    /// A filter for the affected agents.
+    pub filter: Option<String>,
+    /// With `region`: the name of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+}
+
+/// The agent counts for a period, taken from the minute with the most unhealthy and disconnected agents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrendPoint {
+    /// The beginning of the period.
+    pub at: String,
+    pub healthy: usize,
+    pub unhealthy: usize,
+    pub disconnected: usize,
+}
