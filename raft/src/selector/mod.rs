@@ -6,6 +6,7 @@
 mod ast;
 mod eval;
 mod parse;
+mod reserved;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ pub use ast::{
 };
 pub(crate) use eval::value;
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
+pub use reserved::ReservedKey;
 use serde::{Deserialize, Serialize};
 
 use crate::records::AgentRecord;

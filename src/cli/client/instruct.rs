@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_live::query::reserved_key;
 use ampora_raft::selector::Selector;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -89,7 +88,7 @@ struct TargetArgs {
 /// The selector is usually sent in the request's `filter` field, where a reserved key tests the agent's state instead
 /// of a label. Syntax errors are left for the node to report.
 fn parse_label_selector(text: &str) -> Result<String, String> {
-    match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
+    match Selector::parse(text).ok().as_ref().and_then(Selector::reserved_key) {
         Some(key) => Err(format!("use --filter for `{key}`, or write `reported.{key}` or `server.{key}` for a label")),
         None => Ok(text.to_owned()),
     }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::{AgentFilter, Column};
 use crate::index::AgentIndex;
+use ampora_raft::selector::ReservedKey;
 use ampora_rest::agents::{Condition, ConfigCondition};
 
 /// The maximum number of values that are listed for a key.
@@ -58,9 +59,9 @@ pub fn count(
 
 /// Returns the counts for the whole fleet if the index maintains them for this column.
 fn precomputed_counts(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
-    let mut counts: BTreeMap<_, _> = if *column == Column::State {
+    let mut counts: BTreeMap<_, _> = if *column == Column::Reserved(ReservedKey::State) {
         Condition::ALL.iter().map(|condition| (condition.as_str().to_owned(), index.count(*condition))).collect()
-    } else if *column == Column::Config {
+    } else if *column == Column::Reserved(ReservedKey::Config) {
         ConfigCondition::ALL
             .iter()
             .map(|condition| (condition.as_str().to_owned(), index.count_config(*condition)))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
-use ampora_raft::selector::{Expr, Key, Selector, Term, Test};
+use ampora_raft::selector::{Expr, ReservedKey, Selector, Term, Test};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_view::redact;
 
@@ -41,9 +41,9 @@ impl AgentFilter {
     /// values.
     pub fn and(mut self, expr: &Expr) -> Result<Self, String> {
         let mut text_count = 0;
-        for term in terms(expr) {
+        for term in expr.terms() {
             check_values(term)?;
-            if Column::of(&term.key) == Column::Text {
+            if term.key.reserved() == Some(ReservedKey::Text) {
                 text_count += values(&term.test).len().max(1);
             }
         }
@@ -58,7 +58,7 @@ impl AgentFilter {
 
     fn push(&mut self, expr: Expr) {
         if let Expr::Term(Term { key, test: Test::Is(text) }) = &expr
-            && Column::of(key) == Column::Text
+            && key.reserved() == Some(ReservedKey::Text)
         {
             self.trigrams.add(text);
         }
@@ -82,10 +82,14 @@ impl AgentFilter {
 
     /// Removes the conditions that concern only this column, and returns them.
     pub(super) fn split_off(&mut self, column: &Column) -> Self {
-        let concerns_only_column = |expr: &mut Expr| terms(expr).iter().all(|term| Column::of(&term.key) == *column);
+        let concerns_only_column = |expr: &mut Expr| expr.terms().iter().all(|term| Column::of(&term.key) == *column);
         Self {
             conditions: self.conditions.extract_if(.., concerns_only_column).collect(),
-            trigrams: if *column == Column::Text { std::mem::take(&mut self.trigrams) } else { Trigrams::default() },
+            trigrams: if *column == Column::Reserved(ReservedKey::Text) {
+                std::mem::take(&mut self.trigrams)
+            } else {
+                Trigrams::default()
+            },
             role: self.role,
         }
     }
@@ -121,7 +125,7 @@ impl AgentFilter {
     /// filter matches, and possibly others.
     fn equality_selector(&self) -> Option<Selector> {
         let equalities = self.conditions.iter().filter(|expr| {
-            matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
+            matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if key.reserved().is_none())
         });
         let texts = equalities.map(Expr::to_string);
         // A redacted value does not occur in the unredacted record.
@@ -132,14 +136,14 @@ impl AgentFilter {
     /// Evaluates one comparison for an agent. `None` means that the result is unknown.
     fn evaluate(&self, Term { key, test }: &Term, agent: &IndexedAgent) -> Option<bool> {
         let record = agent.visible_to(self.role);
-        let Some(column) = Column::reserved(key) else {
+        let Some(column) = key.reserved().map(Column::Reserved) else {
             return key.value(record).map(|value| test.holds(value));
         };
         let is_negative = matches!(test, Test::IsNot(_) | Test::NotIn(_));
         // A key with several values matches `=` if one of them does, and `!=` if all of them do. A hit is a value
         // that satisfies the positive form of the test.
         let is_hit = |value: Option<&str>| test.holds(value) != is_negative;
-        let has_hit = if column == Column::Text {
+        let has_hit = if column == Column::Reserved(ReservedKey::Text) {
             let mut buffer = InstanceUid::encode_buffer();
             let uid = &*agent.uid.hyphenated().encode_lower(&mut buffer);
             let texts = [&*record.description.name, uid, &*record.description.agent_type];
@@ -156,27 +160,11 @@ impl AgentFilter {
 /// Returns a more general value that also matches the agent in this column: for example, `connected` in addition to
 /// `healthy`, or a configuration name without the version.
 fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str> {
-    if *column == Column::State {
+    if *column == Column::Reserved(ReservedKey::State) {
         return Some(agent.state.as_str());
     }
-    let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Configuration);
+    let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Reserved(ReservedKey::Configuration));
     desired.map(|version| &*version.configuration)
-}
-
-/// Returns the first key of a selector that is reserved for filters.
-pub fn reserved_key(selector: &Selector) -> Option<&Key> {
-    let mut keys = terms(selector.expr()).into_iter().map(|term| &term.key);
-    keys.find(|key| Column::reserved(key).is_some())
-}
-
-/// Returns all comparisons of an expression.
-pub fn terms(expr: &Expr) -> Vec<&Term> {
-    match expr {
-        Expr::Everyone => Vec::new(),
-        Expr::Term(term) => vec![term],
-        Expr::Not(child) => terms(child),
-        Expr::And(children) | Expr::Or(children) => children.iter().flat_map(terms).collect(),
-    }
 }
 
 /// Returns the literal values of a comparison.
@@ -191,12 +179,12 @@ fn values(test: &Test) -> &[Arc<str>] {
 /// Rejects unknown values for `state` and `config`: `state!=helthy` would otherwise select the whole fleet for a
 /// restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
-    let allowed: Vec<&str> = match Column::reserved(key) {
-        Some(Column::State) => {
+    let allowed: Vec<&str> = match key.reserved() {
+        Some(ReservedKey::State) => {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
-        Some(Column::Config) => ConfigCondition::ALL.iter().map(|config| config.as_str()).collect(),
+        Some(ReservedKey::Config) => ConfigCondition::ALL.iter().map(|config| config.as_str()).collect(),
         _ => return Ok(()),
     };
     if values(test).iter().all(|value| allowed.contains(&&**value)) {
@@ -209,7 +197,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
 fn lowercase_text_values(expr: &mut Expr) {
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
-        Expr::Term(term) if Column::of(&term.key) == Column::Text => match &mut term.test {
+        Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {
             Test::Exists | Test::Like(_) => {}
             Test::Is(value) | Test::IsNot(value) => lower(value),
             Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),

@@ -11,7 +11,7 @@ mod suggestions;
 
 pub use column::Column;
 pub use counts::count;
-pub use filter::{AgentFilter, reserved_key, terms};
+pub use filter::AgentFilter;
 pub use sort::{Order, SortKey};
 pub use suggestions::suggest;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
-use ampora_raft::selector::{Field, Key};
+use ampora_raft::selector::{Field, Key, ReservedKey};
 
 use super::Column;
 use crate::index::{AgentIndex, IndexedAgent};
@@ -121,9 +121,9 @@ impl Order {
         match &self.by {
             SortBy::Uid => bytes.extend(agent.uid.as_bytes()),
             SortBy::LastChange => bytes.extend(agent.record.last_change_ms.to_be_bytes()),
-            SortBy::Column(Column::State) => bytes.push(agent.condition as u8),
+            SortBy::Column(Column::Reserved(ReservedKey::State)) => bytes.push(agent.condition as u8),
             // `Config` is the status of the agent's configuration, such as `failed`.
-            SortBy::Column(Column::Config) => bytes.push(agent.config as u8),
+            SortBy::Column(Column::Reserved(ReservedKey::Config)) => bytes.push(agent.config as u8),
             SortBy::Column(column) => match column.value(agent, self.role) {
                 None => bytes[0] = 1,
                 Some(value) if sorts_numerically(column) => write_numeric_order(&value, bytes),
@@ -144,7 +144,11 @@ impl Order {
 ///
 /// `Configuration` is the agent's desired version, in the form `NAME@VERSION`.
 fn sorts_numerically(column: &Column) -> bool {
-    matches!(column, Column::Attribute(Key::Field(Field::AgentVersion)) | Column::Configuration | Column::Rollout)
+    matches!(
+        column,
+        Column::Attribute(Key::Field(Field::AgentVersion))
+            | Column::Reserved(ReservedKey::Configuration | ReservedKey::Rollout)
+    )
 }
 
 /// Appends `version` to `bytes`, with each number prefixed by its length so that 0.99 precedes 0.100.

@@ -81,7 +81,7 @@ fn histograms<'a>(agents: impl Iterator<Item = &'a IndexedAgent>, role: Role) ->
     let labels = labels.into_iter().filter_map(|(name, histogram)| {
         let key = Key::Label(name.into());
         let is_allowed = role > Role::Viewer || !redact::is_sensitive_selector(name);
-        (is_allowed && Column::reserved(&key).is_none()).then(|| (key.to_string(), histogram))
+        (is_allowed && key.reserved().is_none()).then(|| (key.to_string(), histogram))
     });
     let built_in = built_in.map(|(key, _, histogram)| (key.to_owned(), histogram));
     built_in.into_iter().chain(labels).collect()

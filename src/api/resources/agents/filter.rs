@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ampora_live::query::{AgentFilter, reserved_key, terms};
+use ampora_live::query::AgentFilter;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::Selector;
@@ -23,7 +23,7 @@ pub(crate) fn parse_filter(text: Option<&str>, pointer: &str, role: Role) -> Res
     let all = AgentFilter::all(role);
     let Some(text) = text else { return Ok(all) };
     let selector = parse_selector(text, pointer)?;
-    let mut keys = terms(selector.expr()).into_iter().map(|term| term.key.to_string());
+    let mut keys = selector.expr().terms().into_iter().map(|term| term.key.to_string());
     if role == Role::Viewer && keys.any(|key| redact::is_sensitive_selector(&key)) {
         let detail = "only operators can filter by labels whose names suggest a secret";
         return Err(Problem::at(Code::Forbidden, pointer, detail));
@@ -42,7 +42,7 @@ pub(crate) fn query_filter(text: Option<&str>, role: Role) -> Result<AgentFilter
 /// 422 if it is invalid or uses a key that is reserved for filters.
 pub(crate) fn parse_group_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
     let selector = parse_selector(text, pointer)?;
-    let Some(key) = reserved_key(&selector) else {
+    let Some(key) = selector.reserved_key() else {
         return Ok(selector);
     };
     let detail =

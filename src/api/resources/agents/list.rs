@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_live::index::{AgentIndex, IndexedAgent, Trigrams};
-use ampora_live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
+use ampora_live::query::{AgentFilter, Order, SortKey, contains_ignoring_case};
 use ampora_live::row::agent_row;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
@@ -64,7 +64,7 @@ impl Criteria {
         let mut filter = query_filter(query.filter.as_deref(), role)?;
         let selector = query.selector.as_deref().map(|text| parse_selector(text, "/query/selector"));
         let mut selector = selector.transpose()?;
-        if let Some(mergeable) = selector.take_if(|selector| reserved_key(selector).is_none()) {
+        if let Some(mergeable) = selector.take_if(|selector| selector.reserved_key().is_none()) {
             filter = filter.and(mergeable.expr()).map_err(|rule| invalid_parameter("selector", &rule))?;
         }
         let state = query.state.as_deref().map(|name| {

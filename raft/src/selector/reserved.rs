@@ -1,0 +1,50 @@
+//! The keys that filters reserve. In a filter they test the state of an agent, so a group may not select by them.
+
+use super::{Expr, Key, Selector, Term};
+
+/// A key that a filter does not read as the name of a label. See `docs/selectors.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub enum ReservedKey {
+    /// The combined state and health.
+    State,
+    /// Whether the agent runs its desired version, or why it does not.
+    Config,
+    /// The name of the agent's group.
+    Group,
+    /// The desired version, as `NAME@VERSION`.
+    Configuration,
+    /// The number of the latest rollout of the agent's group.
+    Rollout,
+    /// The redacted error of the configuration, or else of the health report.
+    Error,
+    /// Searches name, uid and type. It has no value of its own.
+    Text,
+}
+
+impl Key {
+    /// Returns what the key means in a filter, or `None` if it means the same as in a selector.
+    pub fn reserved(&self) -> Option<ReservedKey> {
+        let Self::Label(name) = self else { return None };
+        name.parse().ok()
+    }
+}
+
+impl Expr {
+    /// Returns all comparisons, from left to right.
+    pub fn terms(&self) -> Vec<&Term> {
+        match self {
+            Self::Everyone => Vec::new(),
+            Self::Term(term) => vec![term],
+            Self::Not(child) => child.terms(),
+            Self::And(children) | Self::Or(children) => children.iter().flat_map(Self::terms).collect(),
+        }
+    }
+}
+
+impl Selector {
+    /// Returns the first key that is reserved for filters.
+    pub fn reserved_key(&self) -> Option<&Key> {
+        self.expr.terms().into_iter().map(|term| &term.key).find(|key| key.reserved().is_some())
+    }
+}
