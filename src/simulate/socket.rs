@@ -215,7 +215,8 @@ impl SocketAgents {
                 }
                 Some(()) = sleep_until(due_ms) => {
                     let wall_ms = SystemClock.wall_ms();
-                    self.agents.values_mut().flat_map(|agent| iter::from_fn(move || agent.due_message(wall_ms))).collect()
+                    let agents = self.agents.values_mut();
+                    agents.flat_map(|agent| iter::from_fn(move || agent.due_message(wall_ms))).collect()
                 }
                 () = stop.cancelled() => {
                     // The server may already have closed the connection.

@@ -50,6 +50,12 @@ impl Collector {
             let settings: Option<Map<String, Value>> = yaml_serde::from_slice(&file.body)?;
             merge(&mut config, settings.into());
         }
+        // A supervisor keeps its own extension, whichever extensions the offer lists.
+        if let Some(Value::Array(extensions)) = config.pointer_mut("/service/extensions")
+            && !extensions.contains(&"opamp".into())
+        {
+            extensions.push("opamp".into());
+        }
         let service = &config["service"];
         let pipelines = service["pipelines"].as_object().into_iter().flatten().map(|(name, pipeline)| {
             let components = ["receiver", "processor", "exporter"].map(|kind| component_names(pipeline, kind));

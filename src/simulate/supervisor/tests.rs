@@ -9,7 +9,7 @@ use crate::message::decode_frame;
 
 const ASK_FOR_COMPONENTS: u64 = 2;
 const ASK_FOR_FULL_STATE: u64 = 1;
-const OFFERED: &str = "exporters: {debug: }\nservice: {pipelines: {traces: {exporters: [debug]}}}";
+const OFFERED: &str = "exporters: {debug: }\nservice: {extensions: [pprof], pipelines: {traces: {exporters: [debug]}}}";
 
 fn plan() -> SimulationPlan {
     SimulationPlan { profile: Profile::Supervisor, labels: Vec::new(), ..SimulationPlan::example() }
@@ -127,6 +127,7 @@ fn the_effective_configuration_follows_the_offer_and_differs_only_in_the_uid() {
     assert_eq!(first.1.len() / 1_000, 24);
     let config: serde_json::Value = yaml_serde::from_str(&first.1).unwrap();
     assert_eq!(config["service"]["pipelines"]["traces"]["exporters"][0], "debug");
+    assert_eq!(config["service"]["extensions"], serde_json::json!(["pprof", "opamp"]));
     assert_eq!(config["extensions"]["opamp"]["instance_uid"], first.0);
 }
 
