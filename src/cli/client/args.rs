@@ -1,12 +1,13 @@
 //! The client subcommands and their shared arguments.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
-    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, legacy::Call,
-    regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
+    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, regions::RegionsCommand,
+    rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
 
@@ -139,17 +140,19 @@ pub struct LimitArgs {
 pub struct TimeRangeArgs {
     /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    since: Option<String>,
+    pub(super) since: Option<String>,
     /// Only before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<String>,
+    pub(super) until: Option<String>,
 }
 
-impl TimeRangeArgs {
-    /// Adds the time range to the query of `call`.
-    pub(super) fn add_to_query<'a>(&self, call: Call<'a>) -> Call<'a> {
-        call.with("since", self.since.as_ref()).with("until", self.until.as_ref())
-    }
+/// Returns a parser that accepts the names of the variants in `all`.
+pub(super) fn one_of<T: Copy + Send + Sync>(
+    all: &'static [T],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let find = move |text: String| all.iter().copied().find(|variant| name(*variant) == text).ok_or("unknown name");
+    PossibleValuesParser::new(all.iter().copied().map(name)).try_map(find)
 }
 
 /// Validates the name of a configuration or group before it becomes part of a URL.

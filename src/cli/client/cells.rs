@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use ampora_base::timestamp::parse_rfc3339;
+use serde_json::Value;
 
 use super::text::escape;
 
@@ -35,7 +36,6 @@ pub(super) fn yes_no(flag: bool) -> &'static str {
 }
 
 /// Abbreviates a hash.
-#[allow(dead_code)]
 pub(super) fn short_hash(hash: &str) -> String {
     cell(hash).chars().take(HASH_CHARS).collect()
 }
@@ -52,6 +52,21 @@ pub(super) fn age(timestamp: &str, now_ms: u64) -> String {
         120..=7_199 => format!("{}m ago", seconds / 60),
         7_200..=172_799 => format!("{}h ago", seconds / 3600),
         _ => format!("{}d ago", seconds / 86_400),
+    }
+}
+
+/// Formats a text, or returns `None` if it is empty.
+pub(super) fn unless_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| cell(text))
+}
+
+/// Formats a scalar in a document that has no fixed type. Returns `None` for an empty text and for any other value.
+pub(super) fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => unless_empty(text),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(yes_no(*flag).to_owned()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::CommandContext;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
+use super::cells::unless_empty;
 use super::error::ClientError;
 use super::legacy::Call;
 use super::output::Renderers;
@@ -266,22 +267,26 @@ fn details_text(response: &Value, options: &RenderOptions) -> String {
 }
 
 /// Formats the files of a response, each below a header line.
-pub(super) fn files_text(response: &Value) -> String {
-    let files = items(response, "files").iter().map(|file| {
-        let name = text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
-        let content_type =
-            text_at(file, "/content_type").map_or(String::new(), |content_type| format!(", {content_type}"));
-        let bytes = file_bytes(file);
-        let mut body = match std::str::from_utf8(&bytes) {
-            Ok(text) => escape_lines(text),
-            Err(_) => format!("# {} that are not text", counted(bytes.len() as u64, "byte", "bytes")),
-        };
-        if !body.is_empty() && !body.ends_with('\n') {
-            body.push('\n');
-        }
-        format!("\n# {name}{content_type}\n{body}")
-    });
-    files.collect()
+fn files_text(response: &Value) -> String {
+    let text = |file: &Value, field: &str| file[field].as_str().unwrap_or_default().to_owned();
+    items(response, "files")
+        .iter()
+        .map(|file| file_text(&text(file, "name"), &text(file, "content_type"), &file_bytes(file)))
+        .collect()
+}
+
+/// Formats a file below a header line.
+pub(super) fn file_text(name: &str, content_type: &str, bytes: &[u8]) -> String {
+    let name = unless_empty(name).map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+    let content_type = unless_empty(content_type).map_or(String::new(), |content_type| format!(", {content_type}"));
+    let mut body = match std::str::from_utf8(bytes) {
+        Ok(text) => escape_lines(text),
+        Err(_) => format!("# {} that are not text", counted(bytes.len() as u64, "byte", "bytes")),
+    };
+    if !body.is_empty() && !body.ends_with('\n') {
+        body.push('\n');
+    }
+    format!("\n# {name}{content_type}\n{body}")
 }
 
 #[cfg(test)]

@@ -5,27 +5,30 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::selector::Selector;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::client::Reply;
+use ampora_rest::dispatches::{
+    CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Dispatch, DispatchDryRun, DispatchState, DispatchSummary, NewAction,
+    NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
+};
+use ampora_rest::paging::PageQuery;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::CommandContext;
+use super::args::one_of;
 use super::bulk::{self, BulkArgs};
-use super::dispatch::{self, DeliveryCounts};
+use super::cells::cell;
+use super::dispatch;
 use super::error::ClientError;
-use super::legacy::Body;
-use super::legacy::Call;
 use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
-use super::text::{cell, counted, number};
+use super::text::counted;
 use super::times::parse_seconds;
 use crate::CliError;
 
-/// The REST API's default for `expires_in_seconds`.
-const EXPIRY_DEFAULT_S: u64 = 3600;
 /// Maximum value of `--expires-in`, in seconds.
 const EXPIRY_MAX_S: u64 = 604_800;
 /// How long to keep waiting after the dispatch has expired. A restart that was sent at the last moment may take another
@@ -64,8 +67,8 @@ pub struct RestartArgs {
     #[command(flatten)]
     pub(super) instruct: InstructArgs,
     /// Restart more than ten agents in batches, or all at once [default: slow-start]
-    #[arg(long, value_parser = ["slow-start", "all-at-once"])]
-    pub(super) pace: Option<String>,
+    #[arg(long, value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
+    pub(super) pace: Option<RestartPace>,
 }
 
 /// Either named agents or those that a selector matches.
@@ -105,7 +108,7 @@ fn parse_expiry(text: &str) -> Result<u64, String> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RequestedAction {
     /// Restart the agents.
-    Restart { pace: Option<String> },
+    Restart { pace: Option<RestartPace> },
     /// Offer the desired configuration again.
     PushConfig,
     /// Send a custom message.
@@ -122,15 +125,16 @@ impl RequestedAction {
         }
     }
 
-    fn to_json(&self) -> Value {
+    fn into_request(self) -> (NewAction, Option<RestartPace>) {
+        let none = NewAction::default();
         match self {
-            Self::Restart { .. } => json!({"restart": {}}),
-            Self::PushConfig => json!({"push_config": {}}),
-            Self::Message { capability, message_type, data } => json!({"custom_message": {
-                "capability": capability,
-                "type": message_type,
-                "data_base64": BASE64_STANDARD.encode(data),
-            }}),
+            Self::Restart { pace } => (NewAction { restart: Some(NoOptions {}), ..none }, pace),
+            Self::PushConfig => (NewAction { push_config: Some(NoOptions {}), ..none }, None),
+            Self::Message { capability, message_type, data } => {
+                let message =
+                    NewMessage { capability, r#type: message_type, data_base64: BASE64_STANDARD.encode(data) };
+                (NewAction { custom_message: Some(message), ..none }, None)
+            }
         }
     }
 }
@@ -138,82 +142,83 @@ impl RequestedAction {
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
 pub(super) async fn run(context: &CommandContext, action: RequestedAction, args: InstructArgs) -> Result<(), CliError> {
     let effect = action.effect();
-    let target = target_json(context, &args).await?;
-    let mut body = json!({"action": action.to_json(), "target": target});
-    if let RequestedAction::Restart { pace: Some(pace) } = action {
-        body["pace"] = json!(pace);
-    }
-    if let Some(seconds) = args.expires_in {
-        body["expires_in_seconds"] = json!(seconds);
-    }
-    if let Some(max) = args.bulk.max_affected {
-        body["max_affected"] = json!(max);
-    }
+    let (action, pace) = action.into_request();
+    let limit = |agents: u64| usize::try_from(agents).unwrap_or(usize::MAX);
+    let mut body = NewDispatch {
+        action,
+        target: target(context, &args).await?,
+        expires_in_seconds: args.expires_in,
+        max_affected: args.bulk.max_affected.map(limit),
+        pace,
+    };
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
-        let call = Call::new(Method::POST, &["dispatches"]).with("dry_run", Some(true)).body(Body::Json(body.clone()));
-        let mut dry_run = context.client.old_call(call).await?.body;
+        let query = ChangeQuery { dry_run: Some(true), max_affected: None };
+        let call = CREATE_DISPATCH.call().query(&query).body(&body).returning::<DispatchDryRun>();
+        let Reply { status, body: dry_run, mut json } = context.client.call(call).await?;
         if args.bulk.dry_run {
-            dry_run["effect"] = json!(effect);
-            return context.old_show(&dry_run, DRY_RUN);
+            json["effect"] = effect.into();
+            return context.show(&Reply { status, body: (dry_run, effect), json }, DRY_RUN);
         }
-        let eligible = number(&dry_run, "/eligible");
+        let eligible = dry_run.eligible as u64;
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
         bulk::confirm(context, eligible, effect, &options)?;
         // More agents may match now than in the dry run. Allow only as many as were confirmed or need no confirmation.
-        body["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
+        body.max_affected = Some(limit(eligible.max(bulk::CONFIRMATION_THRESHOLD)));
     }
-    let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(body));
+    let call = CREATE_DISPATCH.call().body(&body);
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let interrupt_error = |text: String| CliError::from(ClientError::Interrupted(text));
     let created = tokio::select! {
-        created = context.client.old_call(call) => created?.body,
+        created = context.client.call(call) => created?,
         _ = interrupt.recv() => {
             let text = "; the dispatch may have been created: `ampora dispatch list`";
             return Err(interrupt_error(text.to_owned()));
         }
     };
     if args.no_wait {
-        return context.old_show(&created, dispatch::DETAILS);
+        return context.show(&created, dispatch::DETAILS);
     }
-    let id = cell(&created, "/id");
-    let timeout_s = args.expires_in.unwrap_or(EXPIRY_DEFAULT_S) + OUTCOME_WAIT_S;
+    let id = cell(&created.body.summary.id);
+    let timeout_s = args.expires_in.unwrap_or(DEFAULT_EXPIRY_SECONDS) + OUTCOME_WAIT_S;
     let finished = tokio::select! {
-        result = wait_until_done(context, &id, created, Duration::from_secs(timeout_s)) => result?,
+        result = wait_until_done(context, &id, created.body.summary, Duration::from_secs(timeout_s)) => result?,
         _ = interrupt.recv() => {
             return Err(interrupt_error(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
-    context.old_show(&finished, dispatch::DETAILS)?;
-    ensure_succeeded(&id, &finished).map_err(CliError::from)
+    context.show(&finished, dispatch::DETAILS)?;
+    ensure_succeeded(&id, &finished.body.summary).map_err(CliError::from)
 }
 
-async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
+async fn target(context: &CommandContext, args: &InstructArgs) -> Result<NewTarget, ClientError> {
     // `uids` holds either the named agents or those of `--except`, because the two options are mutually exclusive.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
-        uids.push(agent.uid(context).await?);
+        uids.push(UidText(agent.uid(context).await?));
     }
-    let condition = args.target.selector.as_ref().or(args.target.filter.as_ref());
-    Ok(match (condition, &uids[..]) {
-        (Some(selector), _) if args.include_offline => json!({"selector": selector}),
-        (Some(filter), except) => json!({"filter": filter, "except": except}),
-        (None, [agent]) => json!({"agent": agent}),
-        (None, agents) => json!({"agents": agents}),
+    let none = NewTarget::default();
+    Ok(match (args.target.selector.clone().or_else(|| args.target.filter.clone()), &uids[..]) {
+        (selector @ Some(_), _) if args.include_offline => NewTarget { selector, ..none },
+        (filter @ Some(_), _) => NewTarget { filter, except: Some(uids), ..none },
+        (None, [UidText(agent)]) => NewTarget { agent: Some(agent.clone()), ..none },
+        (None, _) => NewTarget { agents: Some(uids), ..none },
     })
 }
 
-const DRY_RUN: Renderers<serde_json::Value> =
-    Renderers { text: |dry_run, _| dry_run_text(dry_run), names: |dry_run| vec![cell(dry_run, "/eligible")] };
+/// The view of a dry run, with the effect that the instruction would have.
+const DRY_RUN: Renderers<(DispatchDryRun, &str)> = Renderers {
+    text: |(dry_run, effect), _| dry_run_text(dry_run, effect),
+    names: |(dry_run, _)| vec![cell(dry_run.eligible)],
+};
 
-fn dry_run_text(dry_run: &Value) -> String {
-    let eligible = counted(number(dry_run, "/eligible"), "agent", "agents");
-    let mut text = format!("nothing was done: {eligible} {}\n", cell(dry_run, "/effect"));
-    let disconnected = number(dry_run, "/disconnected");
-    if disconnected > 0 {
-        text.push_str(&format!("{disconnected} of them only after connecting again\n"));
+fn dry_run_text(dry_run: &DispatchDryRun, effect: &str) -> String {
+    let eligible = counted(dry_run.eligible as u64, "agent", "agents");
+    let mut text = format!("nothing was done: {eligible} {effect}\n");
+    if dry_run.disconnected > 0 {
+        text.push_str(&format!("{} of them only after connecting again\n", dry_run.disconnected));
     }
-    if let Some(skipped) = dispatch::skipped_text(dry_run) {
+    if let Some(skipped) = dispatch::skipped_text(&dry_run.skipped) {
         text.push_str(&format!("skipped: {skipped}\n"));
     }
     text
@@ -223,13 +228,13 @@ fn dry_run_text(dry_run: &Value) -> String {
 async fn wait_until_done(
     context: &CommandContext,
     id: &str,
-    created: Value,
+    created: DispatchSummary,
     timeout: Duration,
-) -> Result<Value, ClientError> {
+) -> Result<Reply<Dispatch>, ClientError> {
     let started = SystemClock.micros();
     let progress = ProgressLine::new(&context.output);
     let (mut latest, mut failures, mut wait) = (created, 0, POLL_INTERVAL_MIN);
-    while !dispatch::is_done(&latest) {
+    while latest.state != DispatchState::Done {
         if SystemClock.elapsed(started) > timeout {
             return Err(ClientError::Undelivered(format!(
                 "dispatch {id} is still not done after its expiry: see `ampora dispatch show {id}`"
@@ -238,19 +243,18 @@ async fn wait_until_done(
         progress.update(&progress_text(id, &latest));
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(POLL_INTERVAL_MAX);
-        let call = Call::get(&["dispatches", id]).with("limit", Some(1));
-        match context.client.get(call).await {
-            Ok(response) => (latest, failures) = (response, 0),
+        let call = SHOW_DISPATCH.at([id]).query(&PageQuery { limit: Some("1".to_owned()), r#continue: None });
+        match context.client.call(call).await {
+            Ok(response) => (latest, failures) = (response.body.summary, 0),
             Err(error) if error.is_transient() && failures < FAILURES_MAX => failures += 1,
             Err(error) => return Err(error),
         }
     }
-    let call = Call::get(&["dispatches", id]);
-    context.client.old_pages(call, "deliveries", None).await
+    context.client.pages(SHOW_DISPATCH.at([id]), "deliveries", None).await
 }
 
-fn progress_text(id: &str, dispatch: &Value) -> String {
-    let counts = DeliveryCounts::from_dispatch(dispatch);
+fn progress_text(id: &str, dispatch: &DispatchSummary) -> String {
+    let counts = &dispatch.counts;
     format!(
         "dispatch {id}: {} of {} done, {} queued, {} sent",
         counts.ended(),
@@ -262,15 +266,16 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
 
 /// Fails if the dispatch was stopped, skipped all matching agents, or has a delivery that did not succeed. A dispatch
 /// that matched no agent succeeds.
-fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
-    let counts = DeliveryCounts::from_dispatch(dispatch);
+fn ensure_succeeded(id: &str, dispatch: &DispatchSummary) -> Result<(), ClientError> {
+    let counts = &dispatch.counts;
     if let Some(reason) = dispatch::stop_reason(dispatch) {
         return Err(ClientError::Undelivered(format!("dispatch {id} was stopped: {reason}")));
     }
-    if let Some(skipped) = dispatch::skipped_text(dispatch).filter(|_| counts.total() == 0) {
+    if let Some(skipped) = dispatch.skipped.as_deref().and_then(dispatch::skipped_text).filter(|_| counts.total() == 0)
+    {
         return Err(ClientError::Undelivered(format!("dispatch {id} reached no agent: {skipped}")));
     }
-    let unsuccessful = counts.total() - counts.succeeded;
+    let unsuccessful = counts.total() - u64::from(counts.succeeded);
     if unsuccessful == 0 {
         return Ok(());
     }
@@ -282,9 +287,11 @@ fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::dispatches::{DeliveryCounts, SkipReason, SkippedAgents};
     use clap::Parser;
 
     use super::*;
+    use crate::client::dispatch::tests::restart;
 
     #[derive(Parser)]
     struct TestCli {
@@ -324,10 +331,13 @@ mod tests {
 
     #[test]
     fn dry_run_counts_eligible_and_skipped_agents() {
-        let dry_run = json!({"eligible": 12, "effect": "would be restarted",
-            "skipped": [{"count": 30, "reason": "offline"}, {"count": 1, "reason": "lacks_capability"}]});
+        let skipped = vec![
+            SkippedAgents { count: 30, reason: SkipReason::Offline },
+            SkippedAgents { count: 1, reason: SkipReason::LacksCapability },
+        ];
+        let dry_run = DispatchDryRun { disconnected: 0, dry_run: true, eligible: 12, skipped };
         assert_eq!(
-            dry_run_text(&dry_run),
+            dry_run_text(&dry_run, "would be restarted"),
             "nothing was done: 12 agents would be restarted\n\
              skipped: 30 not connected, 1 without the capability\n"
         );
@@ -335,15 +345,15 @@ mod tests {
 
     #[test]
     fn dispatch_succeeds_if_it_is_empty_or_all_deliveries_succeed() {
-        let dispatch_with = |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
-        assert!(ensure_succeeded("7", &dispatch_with(2, 0)).is_ok());
-        assert!(ensure_succeeded("7", &dispatch_with(0, 0)).is_ok());
-        let error = ensure_succeeded("7", &dispatch_with(2, 1)).unwrap_err();
+        assert!(ensure_succeeded("7", &restart(2, 0)).is_ok());
+        assert!(ensure_succeeded("7", &restart(0, 0)).is_ok());
+        let error = ensure_succeeded("7", &restart(2, 1)).unwrap_err();
         assert_eq!(error.to_string(), "dispatch 7: 1 of 3 deliveries did not succeed");
-        let error = ensure_succeeded("7", &dispatch_with(0, 1)).unwrap_err();
+        let error = ensure_succeeded("7", &restart(0, 1)).unwrap_err();
         assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
-        for other in ["expired", "cancelled"] {
-            assert!(ensure_succeeded("7", &json!({"counts": {other: 1}})).is_err(), "{other}");
+        let none = DeliveryCounts::default();
+        for counts in [DeliveryCounts { expired: 1, ..none }, DeliveryCounts { cancelled: 1, ..none }] {
+            assert!(ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }).is_err());
         }
     }
 }

@@ -138,13 +138,3 @@ pub(super) async fn old_watch(
 ) -> Result<(), CliError> {
     super::watch::show(context, watch, renderers, async || fetch().await.map(Into::into)).await
 }
-
-pub(super) async fn old_watch_events(
-    context: &CommandContext,
-    watch: super::args::WatchArgs,
-    events: Call<'_>,
-    renderers: Renderers<Value>,
-    fetch: impl AsyncFn() -> Result<Value, ClientError>,
-) -> Result<(), CliError> {
-    super::watch::show_on_events(context, watch, events.into(), renderers, async || fetch().await.map(Into::into)).await
-}

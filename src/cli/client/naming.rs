@@ -1,14 +1,14 @@
 //! Resolves names, ids and UID prefixes to agents, nodes and tokens.
 
+use ampora_rest::agents::{Agent, AgentListQuery, FullAgentList, LIST_AGENTS};
 use ampora_rest::cluster::SHOW_CLUSTER;
-use serde_json::Value;
+use ampora_rest::endpoint::Call;
 use uuid::Uuid;
 
 use super::CommandContext;
+use super::cells::{cell, joined};
 use super::error::ClientError;
-use super::legacy::Call;
-use super::regions::scope::missing_regions_text;
-use super::text::{cell, items};
+use super::regions::scope::missing_regions_lines;
 
 /// Minimum length of a UID prefix. A shorter one would match too many agents.
 const UID_CHARS_MIN: usize = 4;
@@ -44,18 +44,16 @@ impl AgentName {
             Self::Uid(uid) => return Ok(uid.to_string()),
             Self::Text(text) => text,
         };
-        let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
+        let by_name = list_agents(&AgentListQuery { selector: Some(name_selector(text)), ..AgentListQuery::default() });
         let limit = u32::try_from(CANDIDATES_LISTED_MAX + 1).ok();
-        let matching = context.client.old_pages(by_name, "items", limit).await?;
-        let mut agents: Vec<Value> = items(&matching, "items").to_vec();
+        let FullAgentList { items: mut agents, incomplete } = context.client.list(by_name, limit).await?.body;
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
-            let search = Call::get(&["agents"]).with("q", Some(&prefix));
-            let candidates = context.client.old_pages(search, "items", Some(SEARCH_RESULTS_MAX)).await?;
-            let candidates = items(&candidates, "items").iter();
-            agents = candidates.filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix)).cloned().collect();
+            let search = list_agents(&AgentListQuery { q: Some(prefix.clone()), ..AgentListQuery::default() });
+            agents = context.client.list(search, Some(SEARCH_RESULTS_MAX)).await?.body.items;
+            agents.retain(|agent| agent.instance_uid.to_string().starts_with(&prefix));
         }
-        let missing = missing_regions_text(&matching);
+        let missing = missing_regions_lines(&incomplete.unwrap_or_default());
         // The agent may be in a region that did not respond, so do not claim that it does not exist.
         if agents.is_empty() && !missing.is_empty() {
             return Err(ClientError::UnresolvedName(missing.trim_end().to_owned()));
@@ -64,19 +62,24 @@ impl AgentName {
     }
 }
 
+/// Builds the call that lists agents in full. `query` must set neither `fields` nor `at`.
+pub(super) fn list_agents(query: &AgentListQuery) -> Call<FullAgentList, AgentListQuery> {
+    LIST_AGENTS.call().query(query).returning()
+}
+
 /// Returns the UID of the only match, or an error if there are none or several.
-fn single_uid(text: &str, agents: &[Value]) -> Result<String, ClientError> {
+fn single_uid(text: &str, agents: &[Agent]) -> Result<String, ClientError> {
     match agents {
-        [agent] => Ok(cell(agent, "/instance_uid")),
+        [agent] => Ok(agent.instance_uid.to_string()),
         [] => Err(ClientError::UnresolvedName(format!(
             "no agent is named `{text}`, and no uid begins with it\n\
              hint: `ampora agents list -q {text}` lists the agents that have this text in their name or uid"
         ))),
         several => {
-            let lines = several.iter().take(CANDIDATES_LISTED_MAX).map(|agent| {
-                let [uid, name, state] = ["/instance_uid", "/name", "/state"].map(|field| cell(agent, field));
-                format!("\n  {uid}  {name}  {state}")
-            });
+            let lines = several
+                .iter()
+                .take(CANDIDATES_LISTED_MAX)
+                .map(|agent| format!("\n  {}  {}  {}", agent.instance_uid, cell(&agent.name), cell(&agent.state)));
             let ellipsis = if several.len() > CANDIDATES_LISTED_MAX { "\n  …" } else { "" };
             let lines: String = lines.collect();
             Err(ClientError::UnresolvedName(format!(
@@ -111,7 +114,7 @@ pub(super) fn find_by_id_or_name<'a, T>(
     if let [] | [_] = matching[..] {
         return Ok(matching.first().copied());
     }
-    let ids = super::cells::joined(matching.iter().map(|item| id_and_name(item)[0].clone()), ", ");
+    let ids = joined(matching.iter().map(|item| id_and_name(item)[0].clone()), ", ");
     Err(ClientError::UnresolvedName(format!("`{text}` names more than one {kind}: {ids}\nhint: name one by its id")))
 }
 
@@ -131,9 +134,8 @@ pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64,
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::client::testing;
 
     #[test]
     fn agent_argument_is_parsed_as_uid_or_text() {
@@ -147,25 +149,20 @@ mod tests {
 
     #[test]
     fn ambiguous_and_unknown_names_get_hints() {
-        let agent = |uid: &str| json!({"instance_uid": uid, "name": "vm", "state": "stale"});
-        assert_eq!(single_uid("vm", &[agent("u1")]).unwrap(), "u1");
-        let error = single_uid("vm", &[agent("u1"), agent("u2")]).unwrap_err();
-        assert!(error.to_string().contains("\n  u2  vm  stale\n"), "{error}");
+        let agent = |uid| testing::agent(uid, "vm");
+        assert_eq!(single_uid("vm", &[agent(1)]).unwrap(), Uuid::from_u128(1).to_string());
+        let error = single_uid("vm", &[agent(1), agent(2)]).unwrap_err();
+        assert!(error.to_string().contains(&format!("\n  {}  vm  stale\n", Uuid::from_u128(2))), "{error}");
         let error = single_uid("vm", &[]).unwrap_err();
         assert!(error.to_string().contains("agents list -q vm"), "{error}");
     }
 
     #[test]
     fn id_takes_precedence_and_names_must_be_unique() {
-        let candidates = [
-            json!({"id": 1, "name": "2"}),
-            json!({"id": 2, "name": "b"}),
-            json!({"id": 3, "name": "c"}),
-            json!({"id": 4, "name": "c"}),
-        ];
+        let candidates = [(1, "2"), (2, "b"), (3, "c"), (4, "c")];
         let id = |text: &str| {
-            find_by_id_or_name("node", text, &candidates, |node| [cell(node, "/id"), cell(node, "/name")])
-                .map(|item| item.map(|item| cell(item, "/id")))
+            find_by_id_or_name("node", text, &candidates, |(id, name)| [cell(id), cell(name)])
+                .map(|item| item.map(|(id, _)| cell(id)))
                 .map_err(|error| error.to_string())
         };
         assert_eq!(id("2"), Ok(Some("2".to_owned())));

@@ -3,6 +3,7 @@
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
 use ampora_rest::probes::{HealthReport, HealthStatus, READY, Subsystems};
+use ampora_rest::summary::SHOW_SUMMARY;
 use serde::{Deserialize, Serialize};
 
 use super::args::StatusArgs;
@@ -31,8 +32,8 @@ const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status|
 
 pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
     if context.client.region.is_some() {
-        let fetch = async || context.client.get(super::legacy::Call::get(&["summary"])).await;
-        return super::legacy::old_watch(context, args.watch, SUMMARY, fetch).await;
+        let fetch = async || context.client.call(SHOW_SUMMARY.call()).await;
+        return watch::show(context, args.watch, SUMMARY, fetch).await;
     }
     let is_ready = std::cell::Cell::new(true);
     let fetch = async || {

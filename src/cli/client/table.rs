@@ -26,7 +26,6 @@ impl<'a, T> Table<'a, T> {
 
     /// Adds the column `CLUSTER`, and a line for each region that did not respond. Only a list that was requested with
     /// `--region` has the field `incomplete`; without it, the table stays as it is.
-    #[allow(dead_code)]
     pub(super) fn regions<V: Display>(
         self,
         incomplete: Option<&'a [MissingRegion]>,

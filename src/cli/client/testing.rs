@@ -1,5 +1,10 @@
 //! Renders responses for snapshot tests.
 
+use std::collections::BTreeMap;
+
+use ampora_rest::agents::{Agent, AgentConfig, AgentState, ConfigCondition, ConfigStatus};
+use uuid::Uuid;
+
 use super::output::Renderers;
 use super::text::RenderOptions;
 
@@ -12,4 +17,48 @@ pub(super) fn rendered<T>(renderers: Renderers<T>, response: &T) -> String {
         [false, true].map(|is_wide| (renderers.text)(response, &RenderOptions { is_wide, now_ms: 60_000 }));
     let wide = if wide == narrow { String::new() } else { format!("--- wide\n{wide}") };
     format!("{narrow}{wide}--- name\n{}", (renderers.names)(response).join("\n"))
+}
+
+/// Returns a stale agent that has reported nothing but its name.
+pub(super) fn agent(uid: u128, name: &str) -> Agent {
+    Agent {
+        instance_uid: Uuid::from_u128(uid),
+        name: name.into(),
+        agent_type: "".into(),
+        agent_version: "".into(),
+        state: AgentState::Stale.into(),
+        transport: None,
+        owner_node: None,
+        fence: None,
+        labels: BTreeMap::new(),
+        labels_truncated: false,
+        labels_cut: Vec::new(),
+        server_labels: BTreeMap::new(),
+        token_labels: BTreeMap::new(),
+        capabilities: Vec::new(),
+        custom_capabilities: Vec::new(),
+        custom_capabilities_truncated: false,
+        health: None,
+        config: AgentConfig {
+            desired_hash: None,
+            desired: None,
+            reported_hash: None,
+            status: ConfigStatus::Unset.into(),
+            error: "".into(),
+            effective_hash: None,
+            drifted: false,
+            why: ConfigCondition::Unmanaged.into(),
+            hint: "".into(),
+        },
+        packages: None,
+        group: None,
+        first_seen: A_MINUTE_AGO.to_owned(),
+        last_seen: A_MINUTE_AGO.to_owned(),
+        last_seen_exact: false,
+        last_change: A_MINUTE_AGO.to_owned(),
+        dry_run: None,
+        would_change: None,
+        region: None,
+        incomplete: None,
+    }
 }

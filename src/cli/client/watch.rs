@@ -10,6 +10,7 @@ use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
 use ampora_rest::client::Reply;
 use ampora_rest::endpoint::Request;
+use ampora_rest::events::{EventsQuery, STREAM_EVENTS};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
@@ -18,7 +19,6 @@ use tokio::sync::Notify;
 use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
-use super::legacy::Call;
 use super::output::{Renderers, print_note};
 use crate::{CliError, print};
 
@@ -46,12 +46,13 @@ pub(super) async fn show<T: DeserializeOwned>(
 
 /// Builds the request for the events of these kinds, which are separated by commas.
 pub(super) fn events(kinds: &str) -> Request {
-    Call::get(&["events"]).with("kinds", Some(kinds)).into()
+    STREAM_EVENTS.call().query(&EventsQuery { kinds: Some(kinds.to_owned()), ..EventsQuery::default() }).request
 }
 
-/// Builds the request for the events that can change how an agent is shown.
-pub(super) fn agent_events() -> Call<'static> {
-    Call::get(&["events"]).with("kinds", Some("agent.*,group.*,rollout.*"))
+/// Builds the request for the events that can change how the agents with this filter or these uids are shown.
+pub(super) fn agent_events(filter: Option<String>, uids: Option<String>) -> Request {
+    let kinds = Some("agent.*,group.*,rollout.*".to_owned());
+    STREAM_EVENTS.call().query(&EventsQuery { kinds, filter, uids, ..EventsQuery::default() }).request
 }
 
 /// Like [`show`], for a result that changes with the given events.

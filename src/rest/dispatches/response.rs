@@ -194,6 +194,18 @@ pub struct DeliveryCounts {
     pub succeeded: u32,
 }
 
+impl DeliveryCounts {
+    /// Returns the number of deliveries in a final state.
+    pub fn ended(&self) -> u64 {
+        [self.succeeded, self.failed, self.expired, self.cancelled].map(u64::from).iter().sum()
+    }
+
+    /// Returns the total number of deliveries.
+    pub fn total(&self) -> u64 {
+        u64::from(self.queued) + u64::from(self.sent) + self.ended()
+    }
+}
+
 /// The instruction for one agent.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Delivery {

@@ -1,70 +1,66 @@
 //! Views of an agent's large reports: effective configuration, health tree and components.
 
+use ampora_rest::agents::{Components, EffectiveConfig, HealthTree};
 use serde_json::{Map, Value};
 
-use crate::client::configs::files_text;
+use super::list::health_text;
+use crate::client::cells::{age, cell, optional, scalar, unless_empty};
+use crate::client::configs::file_text;
 use crate::client::output::Renderers;
-use crate::client::text::{RenderOptions, age, cell, escape, escape_lines, items, text_at};
+use crate::client::text::{RenderOptions, escape, escape_lines};
 
 /// The view of an effective configuration.
-pub(super) const EFFECTIVE_CONFIG: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| format!("hash {}\n{}", cell(response, "/hash"), files_text(response)),
-    names: |response| items(response, "files").iter().map(|file| cell(file, "/name")).collect(),
+pub(super) const EFFECTIVE_CONFIG: Renderers<EffectiveConfig> = Renderers {
+    text: |config, _| {
+        // Only a raw read, which the command line does not make, replaces `body` with base64.
+        let files = config
+            .files
+            .iter()
+            .map(|file| file_text(&file.name, &file.content_type, file.body.as_deref().unwrap_or_default().as_bytes()));
+        format!("hash {}\n{}", cell(&config.hash), files.collect::<String>())
+    },
+    names: |config| config.files.iter().map(|file| cell(&file.name)).collect(),
 };
 
 /// The view of a health tree.
-pub(super) const HEALTH: Renderers<serde_json::Value> = Renderers {
-    text: |response, options| {
+pub(super) const HEALTH: Renderers<HealthTree> = Renderers {
+    text: |health, options| {
         let mut text = String::new();
-        append_health("agent", response, 0, options, &mut text);
+        append_health("agent", health, 0, options, &mut text);
         text
     },
-    names: |response| component_names(response.get("components")),
+    names: |health| health.components.keys().cloned().collect(),
 };
 
 /// The view of the available components.
-pub(super) const COMPONENTS: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| {
-        let mut text = format!("hash {}\n", cell(response, "/hash"));
-        append_tree(response.get("components").unwrap_or(&Value::Null), 0, &mut text);
+pub(super) const COMPONENTS: Renderers<Components> = Renderers {
+    text: |report, _| {
+        let mut text = format!("hash {}\n", optional(report.hash.as_ref()));
+        append_tree(&report.components, 0, &mut text);
         text
     },
-    names: |response| component_names(response.get("components")),
+    names: |report| report.components.as_object().into_iter().flat_map(Map::keys).cloned().collect(),
 };
 
 /// Maximum depth of a displayed tree. The REST API also limits it.
 const DEPTH_MAX: usize = 32;
 
-fn component_names(components: Option<&Value>) -> Vec<String> {
-    let components = components.and_then(Value::as_object);
-    let keys = components.into_iter().flat_map(Map::keys);
-    keys.map(|name| escape(name).into_owned()).collect()
-}
-
 /// Appends a component and its indented children to `text`.
-fn append_health(name: &str, health: &Value, depth: usize, options: &RenderOptions, text: &mut String) {
-    let health_text = match health.get("healthy").and_then(Value::as_bool) {
-        Some(true) => "healthy",
-        Some(false) => "unhealthy",
-        None => "-",
-    };
-    text.push_str(&format!("{:1$}{2} {health_text}", "", depth * 2, escape(name)));
-    if let Some(status) = text_at(health, "/status") {
-        text.push_str(&format!(", {status}"));
+fn append_health(name: &str, health: &HealthTree, depth: usize, options: &RenderOptions, text: &mut String) {
+    text.push_str(&format!("{:1$}{2} {3}", "", depth * 2, escape(name), health_text(health.healthy)));
+    let status_age = health.status_time.as_ref().map(|at| age(at, options.now_ms));
+    for detail in unless_empty(&health.status).into_iter().chain(status_age) {
+        text.push_str(&format!(", {detail}"));
     }
-    if text_at(health, "/status_time").is_some() {
-        text.push_str(&format!(", {}", age(health, "/status_time", options.now_ms)));
-    }
-    let error = health.get("last_error").and_then(Value::as_str);
-    if let Some(error) = error.map(str::trim).filter(|error| !error.is_empty()) {
+    let error = health.last_error.trim();
+    if !error.is_empty() {
         // The error may be the tail of a log, with many lines.
         let indent = format!("\n{:1$}", "", depth * 2 + 4);
         let lines = escape_lines(error).replace('\n', &indent);
         text.push_str(&format!(": {lines}"));
     }
     text.push('\n');
-    let children = health.get("components").and_then(Value::as_object);
-    for (name, health) in children.into_iter().flatten().take_while(|_| depth < DEPTH_MAX) {
+    for (name, health) in health.components.iter().take_while(|_| depth < DEPTH_MAX) {
         append_health(name, health, depth + 1, options, text);
     }
 }
@@ -74,7 +70,7 @@ fn append_tree(value: &Value, depth: usize, text: &mut String) {
     let fields = value.as_object().into_iter().flatten();
     for (name, child) in fields.take_while(|_| depth < DEPTH_MAX) {
         let indented_name = format!("{:1$}{2}", "", depth * 2, escape(name));
-        match text_at(child, "") {
+        match scalar(child) {
             Some(scalar) => text.push_str(&format!("{indented_name}: {scalar}\n")),
             None if child.is_object() => {
                 text.push_str(&format!("{indented_name}\n"));
@@ -90,45 +86,46 @@ fn append_tree(value: &Value, depth: usize, text: &mut String) {
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::agents::EffectiveFile;
+    use insta::assert_snapshot;
     use serde_json::json;
 
     use super::*;
-
-    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
+    use crate::client::testing::rendered;
 
     #[test]
     fn health_is_rendered_as_a_tree_with_errors() {
-        let response = json!({
-            "healthy": true, "status": "StatusOK", "last_error": "", "status_time": "1970-01-01T00:00:50.000Z",
-            "components": {"pipeline:traces": {"healthy": false, "status": "", "last_error": "refused\nby peer\n", "components": {
-                "exporter:otlp": {"healthy": false},
-            }}},
-        });
-        assert_eq!(
-            (HEALTH.text)(&response, &OPTIONS),
-            "agent healthy, StatusOK, 10s ago\n\
-             \u{20} pipeline:traces unhealthy: refused\n\
-             \u{20}     by peer\n\
-             \u{20}   exporter:otlp unhealthy\n"
-        );
-        assert_eq!((HEALTH.names)(&response), ["pipeline:traces"]);
+        let pipeline = HealthTree {
+            last_error: "refused\nby peer\n".into(),
+            components: [("exporter:otlp".to_owned(), HealthTree::default())].into(),
+            ..HealthTree::default()
+        };
+        let health = HealthTree {
+            healthy: true,
+            status: "StatusOK".into(),
+            status_time: Some("1970-01-01T00:00:50.000Z".to_owned()),
+            components: [("pipeline:traces".to_owned(), pipeline)].into(),
+            ..HealthTree::default()
+        };
+        assert_snapshot!(rendered(HEALTH, &health));
     }
 
     #[test]
     fn components_are_rendered_as_a_tree() {
-        let response = json!({"hash": "h", "components": {
-            "receivers": {"components": {"otlp": {"metadata": {"version": "1"}}, "nop": {}}},
-        }});
-        assert_eq!(
-            (COMPONENTS.text)(&response, &OPTIONS),
-            "hash h\nreceivers\n  components\n    nop\n    otlp\n      metadata\n        version: 1\n"
-        );
+        let components = json!({"receivers": {"components": {"otlp": {"metadata": {"version": "1"}}, "nop": {}}}});
+        let report = Components { components, hash: Some("h".to_owned()), truncated: None, region: None };
+        assert_snapshot!(rendered(COMPONENTS, &report));
     }
 
     #[test]
     fn effective_configuration_is_shown_file_by_file() {
-        let response = json!({"hash": "h", "files": [{"name": "a.yaml", "content_type": "", "body": "a: 1\n"}]});
-        assert_eq!((EFFECTIVE_CONFIG.text)(&response, &OPTIONS), "hash h\n\n# file a.yaml\na: 1\n");
-        assert_eq!((EFFECTIVE_CONFIG.names)(&response), ["a.yaml"]);
+        let file = EffectiveFile {
+            body: Some("a: 1\n".to_owned()),
+            body_base64: None,
+            content_type: "".into(),
+            name: "a.yaml".into(),
+        };
+        let config = EffectiveConfig { files: vec![file], hash: "h".to_owned(), redacted: true, region: None };
+        assert_snapshot!(rendered(EFFECTIVE_CONFIG, &config));
     }
 }

@@ -1,14 +1,16 @@
 //! `ampora agents history`: the events of one agent.
 
+use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
 use clap::Args;
-use serde_json::Value;
 
+use super::list::health_text;
 use crate::CliError;
 use crate::client::args::TimeRangeArgs;
-use crate::client::legacy::Call;
+use crate::client::cells::{cell, optional, scalar, short_hash};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
-use crate::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
+use crate::client::table::Table;
+use crate::client::text::RenderOptions;
 use crate::client::{CommandContext, print_note};
 
 /// Arguments of `agents history`.
@@ -28,78 +30,60 @@ pub struct HistoryArgs {
     limit: u32,
 }
 
-const VIEW: Renderers<serde_json::Value> = Renderers {
-    text,
-    names: |response| {
-        let items = items(response, "items").iter();
-        items.map(|item| cell(item, "/at")).collect()
-    },
-};
+const VIEW: Renderers<HistoryList> =
+    Renderers { text, names: |list| list.items.iter().map(|item| cell(&item.at)).collect() };
 
 pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let call = Call::get(&["agents", &uid, "history"]).with("kind", args.kind);
-    let call = args.span.add_to_query(call);
-    let response = context.client.old_pages(call, "items", Some(args.limit)).await?;
-    context.old_show_list(&response, VIEW)?;
-    if response["complete"] == false {
+    let TimeRangeArgs { since, until } = args.span;
+    let query = HistoryQuery { since, until, kind: args.kind, ..HistoryQuery::default() };
+    let reply = context.client.list(LIST_AGENT_HISTORY.at([&uid]).query(&query), Some(args.limit)).await?;
+    context.show_list(&reply, VIEW)?;
+    if !reply.body.complete {
         print_note("the result may be incomplete: a node or Postgres did not respond");
     }
     Ok(())
 }
 
-fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec!["AT", "KIND", "WHAT"];
-    if options.is_wide {
-        headers = vec!["AT", "NODE", "SEQ", "KIND", "BODY"];
-    }
-    let rows = items(response, "items").iter().map(|item| {
-        if options.is_wide {
-            let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"].map(|pointer| cell(item, pointer)).into();
-            // JSON escapes ASCII control characters, but not those beyond ASCII.
-            row.push(escape(&item["body"].to_string()).into_owned());
-            return row;
-        }
-        vec![cell(item, "/at"), cell(item, "/kind"), summarize(item)]
-    });
-    table(
-        &headers,
-        rows.collect(),
-        "no events: nothing happened in this period, or the events have expired \
-         (`history.retention_days`)",
-    )
+fn text(list: &HistoryList, options: &RenderOptions) -> String {
+    let table = Table::new(&list.items, options)
+        .column("AT", |item| &item.at)
+        .wide("NODE", |item| item.node)
+        .wide("SEQ", |item| item.seq)
+        .column("KIND", |item| &item.kind);
+    let table = if options.is_wide { table.column("BODY", |item| &item.body) } else { table.column("WHAT", summarize) };
+    table.render("no events: nothing happened in this period, or the events have expired (`history.retention_days`)")
 }
 
-/// Summarizes an event in one line.
-fn summarize(item: &Value) -> String {
-    let body_field = |field: &str| text_at(item, &format!("/body/{field}"));
-    let summary = match item["kind"].as_str() {
-        Some("connected") => body_field("transport"),
-        Some("disconnected") => body_field("reason"),
-        Some("health") => {
-            let is_healthy = item.pointer("/body/healthy") == Some(&Value::Bool(true));
-            let health = if is_healthy { "healthy" } else { "unhealthy" };
+/// Summarizes an event in one line. Its body is a stored document, whose fields depend on its kind.
+fn summarize(item: &HistoryItem) -> String {
+    let body_field = |field: &str| scalar(&item.body[field]);
+    let hash = short_hash(item.body["hash"].as_str().unwrap_or_default());
+    let summary = match item.kind.as_str() {
+        "connected" => body_field("transport"),
+        "disconnected" => body_field("reason"),
+        "health" => {
+            let health = health_text(item.body["healthy"] == true);
             let reason = body_field("last_error").or_else(|| body_field("status"));
             Some(reason.map_or_else(|| health.to_owned(), |reason| format!("{health}: {reason}")))
         }
-        Some("config_status") => {
+        "config_status" => {
             let status = body_field("status").unwrap_or_default();
-            let hash = short_hash(item, "/body/hash");
             Some(match body_field("error") {
                 Some(error) => format!("{status} {hash}: {error}"),
                 None => format!("{status} {hash}"),
             })
         }
-        Some("effective_config") => Some(short_hash(item, "/body/hash")),
-        Some("description") => {
+        "effective_config" => Some(hash),
+        "description" => {
             let fields = ["name", "agent_type", "agent_version"].into_iter();
             Some(fields.filter_map(body_field).collect::<Vec<_>>().join(" "))
         }
-        Some("packages") => {
-            let packages = item.pointer("/body/packages").and_then(Value::as_array);
+        "packages" => {
+            let packages = item.body["packages"].as_array();
             packages.map(|packages| format!("{} packages", packages.len()))
         }
-        Some(_) | None => None,
+        _ => None,
     };
-    summary.unwrap_or_else(|| "-".to_owned())
+    optional(summary)
 }

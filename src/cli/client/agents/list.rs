@@ -1,126 +1,139 @@
 //! The table of agents.
 
-use serde_json::Value;
+use ampora_rest::OrOther;
+use ampora_rest::agents::{Agent, AgentConfig, ConfigCondition, FullAgentList};
+use serde::Deserialize;
 
+use crate::client::cells::{age, cell, optional, short_hash};
 use crate::client::output::Renderers;
-use crate::client::regions::scope::list_table;
-use crate::client::text::{RenderOptions, age, cell, items, short_hash, text_at, version};
+use crate::client::table::Table;
+use crate::client::text::RenderOptions;
 
-/// The view of a list of agents.
-pub(super) const VIEW: Renderers<serde_json::Value> = Renderers {
-    text: table_text,
-    names: |response| items(response, "items").iter().map(|agent| cell(agent, "/instance_uid")).collect(),
-};
-
-fn table_text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec!["UID", "NAME", "TYPE", "VERSION", "STATE", "HEALTH", "CONFIG", "GROUP", "LAST SEEN"];
-    if options.is_wide {
-        headers.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
-    }
-    let rows = items(response, "items").iter().map(|agent| {
-        let mut row = vec![
-            cell(agent, "/instance_uid"),
-            cell(agent, "/name"),
-            cell(agent, "/agent_type"),
-            cell(agent, "/agent_version"),
-            cell(agent, "/state"),
-            health_text(agent),
-            config_status_text(agent),
-            cell(agent, "/group"),
-            last_seen_text(agent, options),
-        ];
-        if options.is_wide {
-            row.extend([
-                version(agent, "/config/desired"),
-                short_hash(agent, "/config/effective_hash"),
-                cell(agent, "/transport"),
-                cell(agent, "/owner_node"),
-                age(agent, "/first_seen", options.now_ms),
-            ]);
-        }
-        row
-    });
-    let empty_message = match text_at(response, "/hint") {
-        Some(hint) => format!("no agents\nhint: {hint}"),
-        None => "no agents".to_owned(),
-    };
-    list_table(response, &headers, rows.collect(), &empty_message)
+/// A list of agents, to which the command may add why it is empty.
+#[derive(Debug, Deserialize)]
+pub(super) struct Listing {
+    #[serde(flatten)]
+    pub(super) agents: FullAgentList,
+    pub(super) hint: Option<String>,
 }
 
-/// Formats the health that the agent reports.
-pub(super) fn health_text(agent: &Value) -> String {
-    match agent.pointer("/health/healthy").and_then(Value::as_bool) {
-        Some(true) => "healthy".to_owned(),
-        Some(false) => "unhealthy".to_owned(),
-        None => "-".to_owned(),
-    }
+/// The view of a list of agents.
+pub(super) const VIEW: Renderers<Listing> = Renderers {
+    text: table_text,
+    names: |listing| listing.agents.items.iter().map(|agent| cell(agent.instance_uid)).collect(),
+};
+
+fn table_text(Listing { agents, hint }: &Listing, options: &RenderOptions) -> String {
+    let hint = hint.as_ref().map(|hint| format!("\nhint: {}", cell(hint))).unwrap_or_default();
+    Table::new(&agents.items, options)
+        .regions(agents.incomplete.as_deref(), |agent| agent.region.as_ref())
+        .column("UID", |agent| agent.instance_uid)
+        .column("NAME", |agent| &agent.name)
+        .column("TYPE", |agent| &agent.agent_type)
+        .column("VERSION", |agent| &agent.agent_version)
+        .column("STATE", |agent| &agent.state)
+        .column("HEALTH", |agent| optional(agent.health.as_ref().map(|health| health_text(health.healthy))))
+        .column("CONFIG", |agent| config_status_text(&agent.config))
+        .column("GROUP", |agent| optional(agent.group.as_ref()))
+        .column("LAST SEEN", |agent| last_seen_text(agent, options))
+        .wide("DESIRED", |agent| optional(desired_text(&agent.config)))
+        .wide("EFFECTIVE", |agent| optional(agent.config.effective_hash.as_deref().map(short_hash)))
+        .wide("TRANSPORT", |agent| optional(agent.transport.as_ref()))
+        .wide("NODE", |agent| optional(agent.owner_node))
+        .wide("FIRST SEEN", |agent| age(&agent.first_seen, options.now_ms))
+        .render(&format!("no agents{hint}"))
+}
+
+/// Formats the health that an agent or a component reports.
+pub(super) fn health_text(is_healthy: bool) -> &'static str {
+    if is_healthy { "healthy" } else { "unhealthy" }
+}
+
+/// Formats the version that an agent should run as `NAME@V`.
+pub(super) fn desired_text(config: &AgentConfig) -> Option<String> {
+    config.desired.as_ref().map(|desired| format!("{}@{}", cell(&desired.name), desired.version))
 }
 
 /// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
-pub(super) fn config_status_text(agent: &Value) -> String {
-    let status = cell(agent, "/config/status");
-    let desired = version(agent, "/config/desired");
-    match text_at(agent, "/config/why") {
-        Some(why) if why == "quarantined" && desired != "-" => {
+pub(super) fn config_status_text(config: &AgentConfig) -> String {
+    let status = cell(&config.status);
+    match (&config.why, desired_text(config)) {
+        (OrOther::Known(ConfigCondition::Quarantined), Some(desired)) => {
             format!("{status} ({desired}, next one quarantined)")
         }
-        Some(why) if !["current", "unmanaged", &status].contains(&&*why) => {
-            format!("{status} ({})", why.replace('_', " "))
-        }
-        Some(_) | None => status,
+        (OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged), _) => status,
+        (why, _) if cell(why) == status => status,
+        (why, _) => format!("{status} ({})", cell(why).replace('_', " ")),
     }
 }
 
 /// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
 /// another source is prefixed with `~`.
-pub(super) fn last_seen_text(agent: &Value, options: &RenderOptions) -> String {
-    let seen = age(agent, "/last_seen", options.now_ms);
-    let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);
-    if is_exact == Some(false) { format!("~{seen}") } else { seen }
+pub(super) fn last_seen_text(agent: &Agent, options: &RenderOptions) -> String {
+    let seen = age(&agent.last_seen, options.now_ms);
+    if agent.last_seen_exact { seen } else { format!("~{seen}") }
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
+pub(super) mod tests {
+    use ampora_rest::agents::{AgentHealth, AgentState, ConfigStatus, DesiredVersion, Transport};
+    use insta::assert_snapshot;
 
     use super::*;
+    use crate::client::testing::{agent, rendered};
+
+    /// Returns a connected, unhealthy agent that has not confirmed its desired version.
+    pub(in crate::client::agents) fn unhealthy_agent() -> Agent {
+        let plain = agent(1, "web-1");
+        Agent {
+            agent_type: "otelcol".into(),
+            agent_version: "0.1".into(),
+            state: AgentState::Connected.into(),
+            transport: Some(Transport::WebSocket.into()),
+            owner_node: Some(1),
+            group: Some("prod".into()),
+            last_seen: "1970-01-01T00:00:58.000Z".to_owned(),
+            last_seen_exact: true,
+            health: Some(AgentHealth {
+                healthy: false,
+                status: "StatusError".into(),
+                last_error: "it\nbroke\n".into(),
+                component: None,
+                hint: String::new(),
+                since: "1970-01-01T00:00:50.000Z".to_owned(),
+            }),
+            config: AgentConfig {
+                desired: Some(DesiredVersion { name: "edge".into(), version: 2 }),
+                effective_hash: Some("0123456789abcdef".to_owned()),
+                status: ConfigStatus::Applied.into(),
+                why: ConfigCondition::Applying.into(),
+                ..plain.config.clone()
+            },
+            ..plain
+        }
+    }
+
+    fn listing(items: Vec<Agent>) -> Listing {
+        Listing { agents: FullAgentList { items, incomplete: None }, hint: None }
+    }
 
     #[test]
-    fn list_has_a_line_for_each_agent() {
-        let response = json!({"items": [
-            {
-                "instance_uid": "u1", "name": "web-1", "agent_type": "otelcol", "agent_version": "0.1", "state": "connected",
-                "health": {"healthy": false}, "group": "prod", "last_seen": "1970-01-01T00:00:58.000Z",
-                "last_seen_exact": true, "transport": "websocket", "owner_node": 1,
-                "config": {"status": "applied", "why": "applying", "desired": {"name": "edge", "version": 2},
-                    "effective_hash": "0123456789abcdef"},
-                "first_seen": "1970-01-01T00:00:00.000Z",
-            },
-            {"instance_uid": "u2", "name": "\u{1b}[2J", "state": "stale", "last_seen": "1970-01-01T00:00:00.000Z",
-                "last_seen_exact": false, "config": {"status": "failed", "why": "failed"}},
-        ]});
-        let options = |is_wide| RenderOptions { is_wide, now_ms: 60_000 };
-        assert_eq!(
-            table_text(&response, &options(false)),
-            "UID  NAME       TYPE     VERSION  STATE      HEALTH     CONFIG              GROUP  LAST SEEN\n\
-             u1   web-1      otelcol  0.1      connected  unhealthy  applied (applying)  prod   2s ago\n\
-             u2   \\u{1b}[2J  -        -        stale      -          failed              -      ~60s ago\n"
-        );
-        let wide = table_text(&response, &options(true));
-        assert!(wide.contains("edge@2   0123456789ab  websocket  1     60s ago"), "{wide}");
-        assert_eq!((VIEW.names)(&response), ["u1", "u2"]);
-        assert_eq!(table_text(&json!({"items": []}), &options(false)), "no agents\n");
+    fn list() {
+        assert_snapshot!(rendered(VIEW, &listing(vec![unhealthy_agent(), agent(2, "\u{1b}[2J")])));
+        assert!(rendered(VIEW, &listing(Vec::new())).starts_with("no agents\n---"));
     }
 
     #[test]
     fn reason_is_omitted_if_it_repeats_the_status() {
-        let text_for = |status, why| config_status_text(&json!({"config": {"status": status, "why": why}}));
-        assert_eq!(text_for("unset", "no_capability"), "unset (no capability)");
-        assert_eq!(text_for("applied", "current"), "applied");
-        let desired = json!({"name": "edge", "version": 6});
-        let quarantined = json!({"config": {"status": "applied", "why": "quarantined", "desired": desired}});
-        assert_eq!(config_status_text(&quarantined), "applied (edge@6, next one quarantined)");
-        assert_eq!(text_for("applying", "applying"), "applying");
-        assert_eq!(config_status_text(&json!({})), "-");
+        let text_for = |status: ConfigStatus, why: ConfigCondition| {
+            config_status_text(&AgentConfig { status: status.into(), why: why.into(), ..unhealthy_agent().config })
+        };
+        assert_eq!(text_for(ConfigStatus::Unset, ConfigCondition::NoCapability), "unset (no capability)");
+        assert_eq!(text_for(ConfigStatus::Applied, ConfigCondition::Current), "applied");
+        assert_eq!(
+            text_for(ConfigStatus::Applied, ConfigCondition::Quarantined),
+            "applied (edge@2, next one quarantined)"
+        );
+        assert_eq!(text_for(ConfigStatus::Applying, ConfigCondition::Applying), "applying");
     }
 }

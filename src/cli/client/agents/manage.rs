@@ -1,16 +1,14 @@
 //! `ampora agents label` and `ampora agents forget`.
 
+use ampora_rest::agents::{Agent, FORGET_AGENT, LabelsQuery, PUT_LABELS, SHOW_AGENT, ServerLabels};
 use clap::Args;
-use http::Method;
-use serde_json::{Map, Value, json};
 
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
+use crate::client::cells::{cell, optional};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
-use crate::client::text::{cell, escape, number};
+use crate::client::text::escape;
 use crate::client::{ClientError, CommandContext};
-use crate::{CliError, args::Format};
+use crate::{CliError, args::Format, print};
 
 /// Arguments of `agents label`.
 #[derive(Debug, Args)]
@@ -55,38 +53,30 @@ fn parse_change(text: &str) -> Result<LabelChange, String> {
     }
 }
 
-const LABEL_RESULT: Renderers<serde_json::Value> =
-    Renderers { text: |agent, _| label_result_text(agent), names: |agent| vec![cell(agent, "/instance_uid")] };
-
-const FORGOTTEN: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| format!("{} forgotten\n", cell(response, "/instance_uid")),
-    names: |response| vec![cell(response, "/instance_uid")],
-};
+const LABEL_RESULT: Renderers<Agent> =
+    Renderers { text: |agent, _| label_result_text(agent), names: |agent| vec![cell(agent.instance_uid)] };
 
 /// Changes labels. Reads the current ones first, because the REST call replaces all of them.
 pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let agent = context.client.get(Call::get(&["agents", &uid])).await?;
+    let agent = context.client.call(SHOW_AGENT.at([&uid])).await?.body;
     let labels = apply_changes(&agent, args.changes)?;
-    let call = Call::new(Method::PUT, &["agents", &uid, "labels"])
-        .with("dry_run", args.dry_run.then_some(true))
-        .with("max_affected", args.max_affected)
-        .body(Body::Json(Value::Object(labels)));
-    let response = context.client.old_call(call).await?;
-    context.old_show(&response.body, LABEL_RESULT)
+    let query =
+        LabelsQuery { dry_run: args.dry_run.then_some(true), max_affected: args.max_affected.map(|max| max as usize) };
+    context.show(&context.client.call(PUT_LABELS.at([&uid]).query(&query).body(&labels)).await?, LABEL_RESULT)
 }
 
 /// Returns the agent's server labels with the changes applied. Fails if a change would alter a label that comes from
 /// the enrollment token.
-fn apply_changes(agent: &Value, changes: Vec<LabelChange>) -> Result<Map<String, Value>, ClientError> {
-    let current = agent.get("server_labels").and_then(Value::as_object);
-    let mut labels = current.cloned().unwrap_or_default();
+fn apply_changes(agent: &Agent, changes: Vec<LabelChange>) -> Result<ServerLabels, ClientError> {
+    let mut labels: ServerLabels =
+        agent.server_labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
     for change in changes {
         let (key, new_value) = match &change {
             LabelChange::Set(key, value) => (key, Some(value.as_str())),
             LabelChange::Remove(key) => (key, None),
         };
-        let token_value = token_label(agent, key);
+        let token_value = agent.token_labels.get(key.as_str()).map(|value| &**value);
         if token_value.is_some() && token_value != new_value {
             return Err(ClientError::Usage(format!(
                 "the label {} comes from the enrollment token of the agent and cannot be changed\n\
@@ -95,60 +85,61 @@ fn apply_changes(agent: &Value, changes: Vec<LabelChange>) -> Result<Map<String,
             )));
         }
         match change {
-            LabelChange::Set(key, value) => drop(labels.insert(key, Value::String(value))),
+            LabelChange::Set(key, value) => drop(labels.insert(key, value)),
             LabelChange::Remove(key) => drop(labels.remove(&key)),
         }
     }
     Ok(labels)
 }
 
-/// Returns the value of a label that comes from the agent's enrollment token.
-fn token_label<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
-    agent.get("token_labels")?.get(key)?.as_str()
+/// Formats the server labels, marking those that come from the enrollment token.
+pub(super) fn server_labels(agent: &Agent) -> Vec<String> {
+    let labels = agent.server_labels.iter().map(|(key, value)| {
+        let source_note = if agent.token_labels.contains_key(key) { " (from its token)" } else { "" };
+        format!("{}={}{source_note}", escape(key), escape(value))
+    });
+    labels.collect()
 }
 
-/// Formats a server label, marking those that come from the enrollment token.
-pub(super) fn server_label_text(agent: &Value, key: &str, value: &Value) -> String {
-    let source_note = token_label(agent, key).map_or("", |_| " (from its token)");
-    let value = escape(value.as_str().unwrap_or_default());
-    format!("{}={value}{source_note}", escape(key))
-}
-
-fn label_result_text(agent: &Value) -> String {
-    let server_labels = agent.get("server_labels").and_then(Value::as_object);
-    let labels = server_labels.into_iter().flatten();
-    let labels = labels.map(|(key, value)| server_label_text(agent, key, value));
-    let labels: Vec<String> = labels.collect();
-    let labels = match labels.as_slice() {
+fn label_result_text(agent: &Agent) -> String {
+    let labels = match server_labels(agent).as_slice() {
         [] => "no labels".to_owned(),
         labels => labels.join(", "),
     };
-    let uid = cell(agent, "/instance_uid");
-    if agent.get("dry_run") == Some(&Value::Bool(true)) {
-        let effect = match number(agent, "/would_change/count") {
-            0 => "would keep its configuration",
-            _ => "would be offered another configuration",
-        };
-        return format!("{uid} {effect}, with {labels}\nnothing was changed\n");
-    }
-    format!("{uid} has {labels}, group {}\n", cell(agent, "/group"))
+    let uid = agent.instance_uid;
+    let effect = match agent.would_change.as_ref().map(|change| change.count) {
+        None => return format!("{uid} has {labels}, group {}\n", optional(agent.group.as_ref())),
+        Some(0) => "would keep its configuration",
+        Some(_) => "would be offered another configuration",
+    };
+    format!("{uid} {effect}, with {labels}\nnothing was changed\n")
 }
 
 /// Forgets an agent.
 pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let call = Call::new(Method::DELETE, &["agents", &uid]);
-    context.client.old_call(call).await?;
-    // The response has no body, so there is nothing to print as JSON or YAML.
-    if matches!(context.output.format, Format::Json | Format::Yaml) {
-        return Ok(());
+    context.client.call(FORGET_AGENT.at([&uid])).await?;
+    match context.output.format {
+        Format::Table | Format::Wide => print(&format!("{uid} forgotten\n")),
+        Format::Name => print(&format!("{uid}\n")),
+        // The response has no body.
+        Format::Json | Format::Yaml => Ok(()),
     }
-    context.old_show(&json!({"instance_uid": uid}), FORGOTTEN)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use ampora_rest::changes::WouldChange;
+
     use super::*;
+    use crate::client::testing::agent;
+
+    fn labels(pairs: &[(&str, &str)]) -> BTreeMap<Arc<str>, Arc<str>> {
+        pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect()
+    }
 
     #[test]
     fn label_changes_are_parsed() {
@@ -165,18 +156,25 @@ mod tests {
 
     #[test]
     fn other_labels_are_kept() {
-        let agent = json!({"server_labels": {"a": "1", "b": "2", "c": "3"}});
+        let agent = Agent { server_labels: labels(&[("a", "1"), ("b", "2"), ("c", "3")]), ..agent(1, "") };
         let changes = vec![
             LabelChange::Set("a".to_owned(), "9".to_owned()),
             LabelChange::Remove("b".to_owned()),
             LabelChange::Remove("x".to_owned()),
         ];
-        assert_eq!(apply_changes(&agent, changes).map(Value::Object).unwrap(), json!({"a": "9", "c": "3"}));
+        assert_eq!(
+            apply_changes(&agent, changes).unwrap(),
+            [("a".into(), "9".into()), ("c".into(), "3".into())].into()
+        );
     }
 
     #[test]
     fn labels_from_the_enrollment_token_cannot_be_changed() {
-        let agent = json!({"server_labels": {"a": "1", "b": "2"}, "token_labels": {"a": "1"}});
+        let agent = Agent {
+            server_labels: labels(&[("a", "1"), ("b", "2")]),
+            token_labels: labels(&[("a", "1")]),
+            ..agent(1, "")
+        };
         let set = |value: &str| LabelChange::Set("a".to_owned(), value.to_owned());
         assert!(apply_changes(&agent, vec![set("1"), LabelChange::Remove("b".to_owned())]).is_ok());
         for change in [set("2"), LabelChange::Remove("a".to_owned())] {
@@ -187,14 +185,15 @@ mod tests {
 
     #[test]
     fn output_shows_labels_and_dry_run_effect() {
-        let mut agent = json!({"instance_uid": "u", "group": "g", "server_labels": {"a": "1", "b": ""}});
-        assert_eq!(label_result_text(&agent), "u has a=1, b=, group g\n");
-        agent["token_labels"] = json!({"a": "1"});
-        assert_eq!(label_result_text(&agent), "u has a=1 (from its token), b=, group g\n");
-        agent["dry_run"] = json!(true);
-        agent["would_change"] = json!({"count": 1});
-        assert!(label_result_text(&agent).starts_with("u would be offered another"));
-        agent["server_labels"] = json!({});
+        let mut agent =
+            Agent { group: Some("g".into()), server_labels: labels(&[("a", "1"), ("b", "")]), ..agent(1, "") };
+        let uid = agent.instance_uid;
+        assert_eq!(label_result_text(&agent), format!("{uid} has a=1, b=, group g\n"));
+        agent.token_labels = labels(&[("a", "1")]);
+        assert_eq!(label_result_text(&agent), format!("{uid} has a=1 (from its token), b=, group g\n"));
+        agent.would_change = Some(WouldChange { count: 1, ..WouldChange::default() });
+        assert!(label_result_text(&agent).starts_with(&format!("{uid} would be offered another")));
+        agent.server_labels.clear();
         assert!(label_result_text(&agent).contains("no labels"));
     }
 }

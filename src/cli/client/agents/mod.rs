@@ -1,13 +1,22 @@
 //! `ampora agents`: inspects agents and sends them instructions.
 
-use clap::{Args, Subcommand, ValueEnum};
+use ampora_rest::agents::{
+    AgentListQuery, AgentState, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS, SHOW_EFFECTIVE_CONFIG,
+};
+use ampora_rest::client::Reply;
+use ampora_rest::cluster::SHOW_CLUSTER;
+use ampora_rest::endpoint::Call;
+use ampora_rest::groups::SHOW_GROUP;
+use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
 
+use self::list::Listing;
 use super::CommandContext;
-use super::args::{LimitArgs, WatchArgs};
+use super::args::{LimitArgs, WatchArgs, one_of};
+use super::cells::unless_empty;
 use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
-use super::legacy::Call;
-use super::naming::{AgentName, parse_agent_name};
-use super::text::{items, text_at};
+use super::naming::{AgentName, list_agents, parse_agent_name};
+use super::output::Renderers;
 use super::times::parse_time;
 use super::watch;
 use crate::CliError;
@@ -137,24 +146,13 @@ pub struct FilterArgs {
     #[arg(short = 'q', long = "query", value_name = "TEXT")]
     text: Option<String>,
     /// Only agents in this state: connected, stale or disconnected
-    #[arg(long, value_enum, hide_possible_values = true)]
-    state: Option<AgentStateArg>,
+    #[arg(long, value_parser = one_of(AgentState::ALL, AgentState::as_str), hide_possible_values = true)]
+    state: Option<AgentState>,
     /// Only agents of this group
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     #[command(flatten)]
     limit: LimitArgs,
-}
-
-/// The connection state of an agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum AgentStateArg {
-    /// The agent has a session and an open connection.
-    Connected,
-    /// The agent has been silent for too long, or its node failed.
-    Stale,
-    /// The agent has no session.
-    Disconnected,
 }
 
 /// Arguments of `agents show`.
@@ -211,38 +209,29 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
 }
 
 async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) -> Result<(), CliError> {
-    let state = filter.state.map(|state| match state {
-        AgentStateArg::Connected => "connected",
-        AgentStateArg::Stale => "stale",
-        AgentStateArg::Disconnected => "disconnected",
-    });
-    let (selector, text) = (filter.selector.as_deref(), filter.text.as_deref());
-    let call = Call::get(&["agents"])
-        .with("selector", selector)
-        .with("q", text)
-        .with("filter", filter.expression.as_ref())
-        .with("sort", filter.sort.as_ref())
-        .with("state", state)
-        .with("group", filter.group.as_ref());
-    let is_filtered = filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
+    let FilterArgs { expression, sort, selector, text, state, group, limit } = filter;
+    let is_filtered = state.is_some() || [&expression, &selector, &text, &group].into_iter().any(Option::is_some);
+    let events = watch::agent_events(expression.clone(), None);
+    let state = state.map(|state| state.to_string());
+    let query =
+        AgentListQuery { filter: expression, sort, selector, q: text, state, group, ..AgentListQuery::default() };
     let fetch = async || {
-        let call = call.clone();
-        let request = context.client.old_pages(call, "items", filter.limit.limit);
-        let mut list = request.await?;
-        if items(&list, "items").is_empty() && context.client.region.is_none() {
+        let mut reply: Reply<Listing> = context.client.list(list_agents(&query).returning(), limit.limit).await?;
+        if reply.body.agents.items.is_empty() && context.client.region.is_none() {
             // Fail if the group does not exist, because an empty list would hide a typo in its name.
-            if let Some(group) = &filter.group {
-                context.client.get(Call::get(&["groups", group])).await?;
+            if let Some(group) = &query.group {
+                context.client.call(SHOW_GROUP.at([group])).await?;
             }
             if context.output.is_human_readable() {
-                let is_filtered = is_filtered || filter.group.is_some();
-                list["hint"] = empty_list_hint(context, selector, is_filtered).await.into();
+                let hint = empty_list_hint(context, query.selector.as_deref(), is_filtered).await;
+                // A watch rebuilds the body from the JSON.
+                reply.json["hint"] = hint.clone().into();
+                reply.body.hint = Some(hint);
             }
         }
-        Ok(list)
+        Ok(reply)
     };
-    let events = watch::agent_events().with("filter", filter.expression.as_ref());
-    crate::client::legacy::old_watch_events(context, watch, events, list::VIEW, fetch).await
+    watch::show_on_events(context, watch, events, list::VIEW, fetch).await
 }
 
 /// Returns a hint that explains an empty list.
@@ -265,30 +254,35 @@ async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_fi
     if is_filtered {
         return "`ampora agents list` without filters shows all agents".to_owned();
     }
-    let cluster = context.client.get(Call::get(&["cluster"])).await;
-    let cluster = cluster.unwrap_or_default();
-    let address = items(&cluster, "nodes").iter().find_map(|node| text_at(node, "/opamp_address"));
+    let cluster = context.client.call(SHOW_CLUSTER.call()).await;
+    let nodes = cluster.map(|cluster| cluster.body.nodes).unwrap_or_default();
+    let address = nodes.iter().find_map(|node| unless_empty(&node.opamp_address));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
     format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let mut path = vec!["agents", &uid];
     let PartArgs { effective_config, health, components } = args.part;
-    let view = if effective_config {
-        path.push("effective-config");
-        bodies::EFFECTIVE_CONFIG
+    if effective_config {
+        show_part(context, args.watch, &uid, SHOW_EFFECTIVE_CONFIG.at([&uid]), bodies::EFFECTIVE_CONFIG).await
     } else if health {
-        path.push("health");
-        bodies::HEALTH
+        show_part(context, args.watch, &uid, SHOW_AGENT_HEALTH.at([&uid]), bodies::HEALTH).await
     } else if components {
-        path.push("components");
-        bodies::COMPONENTS
+        show_part(context, args.watch, &uid, SHOW_COMPONENTS.at([&uid]), bodies::COMPONENTS).await
     } else {
-        card::VIEW
-    };
-    let fetch = async || context.client.get(Call::get(&path)).await;
-    let events = watch::agent_events().with("uids", Some(&uid));
-    crate::client::legacy::old_watch_events(context, args.watch, events, view, fetch).await
+        show_part(context, args.watch, &uid, SHOW_AGENT.at([&uid]), card::VIEW).await
+    }
+}
+
+/// Prints the response to a call about the agent `uid`, and with `--watch` again whenever the agent changes.
+async fn show_part<R: DeserializeOwned, Q>(
+    context: &CommandContext,
+    watch: WatchArgs,
+    uid: &str,
+    call: Call<R, Q>,
+    renderers: Renderers<R>,
+) -> Result<(), CliError> {
+    let events = watch::agent_events(None, Some(uid.to_owned()));
+    watch::show_on_events(context, watch, events, renderers, async || context.client.call(call.clone()).await).await
 }

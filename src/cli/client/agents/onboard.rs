@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ampora_rest::agents::AgentListQuery;
+use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::CliError;
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
+use crate::client::args::one_of;
+use crate::client::cells::cell;
+use crate::client::naming::list_agents;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{RenderOptions, cell, escape_lines, items, text_at};
+use crate::client::text::{RenderOptions, escape_lines};
 use crate::client::{CommandContext, enrollment};
 
 /// The lifetime of the new enrollment token. It is the maximum that the operator role may request.
@@ -23,8 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub struct OnboardArgs {
     /// Kind of agent
-    #[arg(long, default_value = "supervisor", value_parser = ["supervisor", "extension", "kubernetes", "client"])]
-    kind: String,
+    #[arg(long, default_value = "supervisor", value_parser = one_of(AgentKind::ALL, AgentKind::as_str))]
+    kind: AgentKind,
     /// Label of the agent; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = enrollment::parse_label)]
     labels: Vec<(String, String)>,
@@ -33,49 +36,47 @@ pub struct OnboardArgs {
     no_wait: bool,
 }
 
-const INSTRUCTIONS: Renderers<serde_json::Value> =
-    Renderers { text, names: |response| vec![cell(response, "/endpoint")] };
+const INSTRUCTIONS: Renderers<Onboarding> = Renderers { text, names: |onboarding| vec![cell(&onboarding.endpoint)] };
 
 pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
-    let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
-    let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
-    let mut response = context.client.get(call).await?;
-    if response["needs_token"] == true {
-        let body =
-            json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_TTL_SECONDS, "labels": labels});
-        let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
-        let token = text_at(&context.client.old_call(call).await?.body, "/token");
+    let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
+    let query = OnboardingQuery { labels: Some(json!(labels).to_string()) };
+    let mut reply = context.client.call(SHOW_ONBOARDING.at([args.kind.as_str()]).query(&query)).await?;
+    if reply.body.needs_token {
+        let name = format!("onboard {}", args.kind);
+        let body = NewEnrollmentToken { name, uses: None, ttl_seconds: Some(TOKEN_TTL_SECONDS), labels: Some(labels) };
+        let token = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?.body.token;
         let token =
             token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
-        for step in response["steps"].as_array_mut().into_iter().flatten() {
-            step["text"] = json!(step["text"].as_str().map(|text| text.replace("{{token}}", &token)));
+        for step in &mut reply.body.steps {
+            step.text = step.text.replace("{{token}}", &token);
         }
+        reply.json["steps"] = json!(reply.body.steps);
         print_note("Created an enrollment token. New agents can use it for 24 hours.");
     }
-    context.old_show(&response, INSTRUCTIONS)?;
+    context.show(&reply, INSTRUCTIONS)?;
     if args.no_wait {
         return Ok(());
     }
     print_note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
-    let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
+    let call = list_agents(&AgentListQuery { sort: Some("-last_change".to_owned()), ..AgentListQuery::default() });
     loop {
-        let recent_agents = context.client.get(call.clone()).await?;
+        let recent_agents = context.client.call(call.clone()).await?.body.items;
         // `at` is the time at which the node created the instructions. These timestamps can be compared as text.
-        let is_new = |agent: &&Value| agent["first_seen"].as_str() >= response["at"].as_str();
-        if let Some(agent) = items(&recent_agents, "items").iter().find(is_new) {
-            print_note(&format!("{} connected as {}.", cell(agent, "/name"), cell(agent, "/instance_uid")));
+        if let Some(agent) = recent_agents.iter().find(|agent| agent.first_seen >= reply.body.at) {
+            print_note(&format!("{} connected as {}.", cell(&agent.name), agent.instance_uid));
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn text(response: &Value, _: &RenderOptions) -> String {
-    let mut parts = vec![cell(response, "/about")];
-    for (step, number) in items(response, "steps").iter().zip(1..) {
-        parts.push(format!("# {number}. {}", cell(step, "/title")));
-        parts.push(escape_lines(step["text"].as_str().unwrap_or_default().trim_end()));
+fn text(onboarding: &Onboarding, _: &RenderOptions) -> String {
+    let mut parts = vec![cell(&onboarding.about)];
+    for (step, number) in onboarding.steps.iter().zip(1..) {
+        parts.push(format!("# {number}. {}", cell(&step.title)));
+        parts.push(escape_lines(step.text.trim_end()));
     }
-    parts.extend(text_at(response, "/note"));
+    parts.extend(onboarding.note.as_ref().map(cell));
     parts.join("\n\n") + "\n"
 }

@@ -1,57 +1,41 @@
 //! `ampora agents list --at`: the table of agents at a past time.
 
+use ampora_rest::agents::{AgentListQuery, LIST_AGENTS, PastAgentList};
 use serde_json::Value;
 
 use crate::CliError;
-use crate::client::legacy::Call;
+use crate::client::cells::{cell, optional, scalar, short_hash};
 use crate::client::output::Renderers;
-use crate::client::text::{RenderOptions, cell, items, short_hash, table};
+use crate::client::table::Table;
+use crate::client::text::RenderOptions;
 use crate::client::{CommandContext, print_note};
 
-const VIEW: Renderers<serde_json::Value> = Renderers {
-    text,
-    names: |response| {
-        let items = items(response, "items").iter();
-        items.map(|agent| cell(agent, "/instance_uid")).collect()
-    },
-};
+const VIEW: Renderers<PastAgentList> =
+    Renderers { text, names: |list| list.items.iter().map(|agent| cell(agent.instance_uid)).collect() };
 
 pub(super) async fn run(context: &CommandContext, at: &str, limit: Option<u32>) -> Result<(), CliError> {
-    let call = Call::get(&["agents"]).with("at", Some(at));
-    let response = context.client.old_pages(call, "items", limit).await?;
-    context.old_show_list(&response, VIEW)?;
-    if response["complete"] == false {
+    let query = AgentListQuery { at: Some(at.to_owned()), ..AgentListQuery::default() };
+    let reply = context.client.list(LIST_AGENTS.call().query(&query).returning(), limit).await?;
+    context.show_list(&reply, VIEW)?;
+    if !reply.body.complete {
         print_note("the result may be incomplete: it comes from a replica whose primary is unavailable");
     }
     Ok(())
 }
 
-fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec!["UID", "NAME", "TYPE", "VERSION", "STATE", "HEALTHY", "CONFIG", "LAST CHANGE"];
-    if options.is_wide {
-        headers.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
-    }
-    let rows = items(response, "items").iter().map(|agent| {
-        let mut row: Vec<String> = [
-            "/instance_uid",
-            "/name",
-            "/agent_type",
-            "/agent_version",
-            "/state",
-            "/health/healthy",
-            "/config_status/status",
-            "/last_change",
-        ]
-        .map(|pointer| cell(agent, pointer))
-        .into();
-        if options.is_wide {
-            row.extend([
-                short_hash(agent, "/effective_config/hash"),
-                cell(agent, "/transport"),
-                cell(agent, "/owner_node"),
-            ]);
-        }
-        row
-    });
-    table(&headers, rows.collect(), "no agents were known at that time")
+fn text(list: &PastAgentList, options: &RenderOptions) -> String {
+    let event_field = |body: &Option<Value>, field: &str| optional(body.as_ref().and_then(|body| scalar(&body[field])));
+    Table::new(&list.items, options)
+        .column("UID", |agent| agent.instance_uid)
+        .column("NAME", |agent| optional(agent.name.as_ref()))
+        .column("TYPE", |agent| optional(agent.agent_type.as_ref()))
+        .column("VERSION", |agent| optional(agent.agent_version.as_ref()))
+        .column("STATE", |agent| &agent.state)
+        .column("HEALTHY", |agent| event_field(&agent.health, "healthy"))
+        .column("CONFIG", |agent| event_field(&agent.config_status, "status"))
+        .column("LAST CHANGE", |agent| &agent.last_change)
+        .wide("EFFECTIVE", |agent| short_hash(&event_field(&agent.effective_config, "hash")))
+        .wide("TRANSPORT", |agent| optional(agent.transport.as_ref()))
+        .wide("NODE", |agent| optional(agent.owner_node))
+        .render("no agents were known at that time")
 }

@@ -4,31 +4,27 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::client::text::{escape, text_at};
+use crate::client::cells::{scalar, short_hash};
+use crate::client::text::escape;
 
-/// Length of an abbreviated hash.
-const HASH_CHARS: usize = 12;
-
-/// Summarizes the difference between the states before and after a change.
-pub(super) fn summarize(record: &Value) -> String {
+/// Summarizes the difference between the states before and after a change. Their fields depend on the action.
+pub(super) fn summarize(old_state: &Value, new_state: &Value) -> String {
     // In the record of a quarantine, `after` has two fields: `group` and `reason`.
-    if let Some(assignment) = record.pointer("/after/group/assignment")
-        && let Some((_, version)) = format_field("assignment", assignment)
-        && let Some(reason) = text_at(record, "/after/reason")
+    if let Some((_, version)) = format_field("assignment", &new_state["group"]["assignment"])
+        && let Some(reason) = scalar(&new_state["reason"])
     {
         return format!("{version}: {reason}");
     }
-    let state_object = |side| record.get(side).and_then(Value::as_object);
-    let formatted_fields = |side| -> BTreeMap<String, String> {
-        let fields = state_object(side).into_iter().flatten();
+    let formatted_fields = |state: &Value| -> BTreeMap<String, String> {
+        let fields = state.as_object().into_iter().flatten();
         fields.filter_map(|(name, value)| format_field(name, value)).collect()
     };
-    let (before, after) = (formatted_fields("before"), formatted_fields("after"));
+    let (before, after) = (formatted_fields(old_state), formatted_fields(new_state));
     let join_fields = |fields: &BTreeMap<String, String>| {
         let fields = fields.iter().map(|(name, value)| format!("{name} {value}"));
         fields.collect::<Vec<_>>().join(", ")
     };
-    let text = match (state_object("before"), state_object("after")) {
+    let text = match (old_state.as_object(), new_state.as_object()) {
         (None, None) => String::new(),
         (None, Some(_)) => join_fields(&after),
         (Some(_), None) => match join_fields(&before).as_str() {
@@ -63,7 +59,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
     if name == "assignment" {
         let next = value.get("next").filter(|next| !next.is_null());
         let version = next.or_else(|| value.get("settled"))?;
-        let text = format!("{}@{}", text_at(version, "/configuration")?, text_at(version, "/version")?);
+        let text = format!("{}@{}", scalar(&version["configuration"])?, scalar(&version["version"])?);
         return Some(("configuration".to_owned(), text));
     }
     let text = match value {
@@ -71,9 +67,9 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         Value::Array(items) if items.is_empty() => return None,
         Value::Object(fields) if fields.is_empty() => return None,
         Value::Array(_) | Value::Object(_) => escape(&value.to_string()).into_owned(),
-        Value::String(_) | Value::Number(_) | Value::Bool(_) => text_at(value, "")?,
+        Value::String(_) | Value::Number(_) | Value::Bool(_) => scalar(value)?,
     };
-    let text = if name == "hash" { text.chars().take(HASH_CHARS).collect() } else { text };
+    let text = if name == "hash" { short_hash(&text) } else { text };
     Some((name.replace('_', " "), text))
 }
 
@@ -92,7 +88,7 @@ mod tests {
 
     #[test]
     fn summary_shows_only_changed_fields() {
-        let change = |before: Value, after: Value| summarize(&json!({"before": before, "after": after}));
+        let change = |before: Value, after: Value| summarize(&before, &after);
         assert_eq!(change(group_json(6, 0), group_json(7, 0)), "configuration edge@6 -> edge@7");
         assert_eq!(change(group_json(6, 0), group_json(6, 5)), "priority 0 -> 5");
         assert_eq!(
@@ -106,14 +102,13 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        let text = summarize(&json!({"before": null, "after": {"labels": {"a": "\u{9b}x"}}}));
+        let text = summarize(&Value::Null, &json!({"labels": {"a": "\u{9b}x"}}));
         assert!(!text.contains('\u{9b}'), "{text:?}");
     }
 
     #[test]
     fn quarantine_shows_the_version_and_the_reason() {
         let after = json!({"group": group_json(7, 0), "reason": "3 agents failed"});
-        let record = json!({"before": group_json(7, 0), "after": after});
-        assert_eq!(summarize(&record), "edge@7: 3 agents failed");
+        assert_eq!(summarize(&group_json(7, 0), &after), "edge@7: 3 agents failed");
     }
 }

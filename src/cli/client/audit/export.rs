@@ -5,12 +5,12 @@
 use std::io::Write;
 
 use ampora_raft::records::AuditRecord;
+use ampora_rest::audit::{AuditItem, AuditQuery, LIST_AUDIT};
 use serde_json::Value;
 
 use crate::client::CommandContext;
 use crate::client::args::TimeRangeArgs;
 use crate::client::error::ClientError;
-use crate::client::text::items;
 use crate::{CliError, print_bytes};
 
 /// The number of records that one request fetches.
@@ -20,23 +20,25 @@ const PAGE_ITEMS: u32 = 500;
 const ERRORS_MAX: usize = 20;
 
 /// Exports the records one page at a time, so that a long chain is never held in memory.
-pub(super) async fn run(context: &CommandContext, time_range: &TimeRangeArgs) -> Result<(), CliError> {
+pub(super) async fn run(
+    context: &CommandContext,
+    TimeRangeArgs { since, until }: TimeRangeArgs,
+) -> Result<(), CliError> {
     let mut verifier = ChainVerifier::default();
-    let mut continue_token: Option<String> = None;
+    let mut query = AuditQuery { since, until, limit: Some(PAGE_ITEMS.to_string()), ..AuditQuery::default() };
     loop {
-        let call =
-            super::list_call(time_range).with("limit", Some(PAGE_ITEMS)).with("continue", continue_token.as_ref());
-        let response = context.client.get(call).await?;
+        let page = context.client.call(LIST_AUDIT.call().query(&query)).await?;
+        page.body.items.iter().for_each(|item| verifier.check(item));
         let mut lines = Vec::new();
-        for item in items(&response, "items") {
-            verifier.check(item);
+        // The export keeps the fields that this version does not know.
+        for item in page.json["items"].as_array().into_iter().flatten() {
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }
         print_bytes(&lines)?;
-        match response.get("continue").and_then(Value::as_str) {
-            Some(next) if continue_token.as_deref() != Some(next) => continue_token = Some(next.to_owned()),
-            Some(_) | None => break,
+        if page.body.r#continue.is_none() || page.body.r#continue == query.r#continue {
+            break;
         }
+        query.r#continue = page.body.r#continue;
     }
     verifier.finish().map_err(Into::into)
 }
@@ -51,10 +53,14 @@ struct ChainVerifier {
 }
 
 impl ChainVerifier {
-    fn check(&mut self, item: &Value) {
+    fn check(&mut self, item: &AuditItem) {
         let Some(record) = parse_record(item) else {
             self.last_checked = None;
-            let (seq, reason) = (&item["seq"], &item["damaged"]);
+            let reason = match item {
+                AuditItem::Damaged(damaged) => Value::from(damaged.damaged.as_str()),
+                AuditItem::Record(_) => Value::Null,
+            };
+            let seq = super::seq(item);
             return self.add_error(format!("record {seq} cannot be read: {reason}"));
         };
         if record.digest() != record.hash {
@@ -90,36 +96,32 @@ impl ChainVerifier {
     }
 }
 
-/// Parses an exported record.
-fn parse_record(item: &Value) -> Option<AuditRecord> {
-    let number = |field: &str| item.get(field)?.as_u64();
-    let text = |field: &str| Some(item.get(field)?.as_str()?.into());
-    let hash = |field: &str| {
-        let bytes = hex::decode(item.get(field)?.as_str()?).ok()?;
-        <[u8; 32]>::try_from(bytes).ok()
-    };
-    // `to_string` produces the canonical JSON that the node hashed: sorted keys and no whitespace.
-    let json_text = |field: &str| Some(item.get(field)?.to_string().into());
+/// Restores the record that the node hashed. Returns `None` if it is damaged or has a malformed hash.
+fn parse_record(item: &AuditItem) -> Option<AuditRecord> {
+    let record = super::readable(item)?;
+    let hash = |text: &str| <[u8; 32]>::try_from(hex::decode(text).ok()?).ok();
     Some(AuditRecord {
-        seq: number("seq")?,
-        index: number("index")?,
-        at_ms: number("at_ms")?,
-        deadline_ms: number("deadline_ms")?,
-        actor: text("actor")?,
-        from: text("from")?,
-        request_id: text("request_id")?,
-        action: text("action")?,
-        target: text("target")?,
-        before: json_text("before")?,
-        after: json_text("after")?,
-        previous: hash("previous")?,
-        hash: hash("hash")?,
+        seq: record.seq,
+        index: record.index,
+        at_ms: record.at_ms,
+        deadline_ms: record.deadline_ms,
+        actor: record.actor.clone(),
+        from: record.from.clone(),
+        request_id: record.request_id.clone(),
+        action: record.action.clone(),
+        target: record.target.clone(),
+        // `to_string` produces the canonical JSON that the node hashed: sorted keys and no whitespace.
+        before: record.before.to_string().into(),
+        after: record.after.to_string().into(),
+        previous: hash(&record.previous)?,
+        hash: hash(&record.hash)?,
     })
 }
 
 #[cfg(test)]
 mod tests {
     use ampora_raft::fleet::audit::Json;
+    use serde::Deserialize;
     use serde_json::json;
 
     use super::*;
@@ -144,7 +146,7 @@ mod tests {
         record.hash = record.digest();
         json!({
             "seq": seq, "index": 9, "at": "2023-11-14T22:13:20.000Z", "at_ms": record.at_ms,
-            "deadline_ms": record.deadline_ms, "actor": "ann", "from": "192.0.2.7", "request_id": "r",
+            "deadline_ms": record.deadline_ms, "actor": "ann", "from": "192.0.2.7", "request_id": "r", "token_id": null,
             "action": "group.put", "target": "é\u{7f}\"", "before": null,
             "after": serde_json::from_str::<Value>(after).unwrap(),
             "previous": hex::encode(previous), "hash": hex::encode(record.hash),
@@ -158,7 +160,7 @@ mod tests {
 
     fn verify(newest_first: &[Value]) -> Result<(), String> {
         let mut verifier = ChainVerifier::default();
-        newest_first.iter().for_each(|item| verifier.check(item));
+        newest_first.iter().for_each(|item| verifier.check(&AuditItem::deserialize(item).unwrap()));
         verifier.finish().map_err(|error| error.to_string())
     }
 
@@ -187,7 +189,7 @@ mod tests {
 
     #[test]
     fn number_of_listed_errors_is_limited() {
-        let damaged: Vec<_> = (0..50).map(|seq| json!({ "seq": seq })).collect();
+        let damaged: Vec<_> = (0..50).map(|seq| json!({"seq": seq, "damaged": "it is missing"})).collect();
         let error = verify(&damaged).unwrap_err();
         assert_eq!(error.lines().count(), ERRORS_MAX + 1);
         assert!(error.ends_with("and 30 more"), "{error}");

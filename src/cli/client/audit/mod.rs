@@ -3,15 +3,18 @@
 mod change;
 mod export;
 
+use ampora_rest::audit::{
+    AuditItem, AuditList, AuditQuery, AuditRecord, AuditVerification, LIST_AUDIT, VERIFY_AUDIT, VerifyQuery,
+};
 use clap::Subcommand;
-use serde_json::{Value, json};
 
 use super::CommandContext;
 use super::args::TimeRangeArgs;
+use super::cells::{cell, optional};
 use super::error::ClientError;
-use super::legacy::Call;
 use super::output::Renderers;
-use super::text::{RenderOptions, card, cell, items, number, table, truncate};
+use super::table::Table;
+use super::text::{RenderOptions, card, truncate};
 use crate::CliError;
 
 /// The subcommands of `ampora audit`.
@@ -55,70 +58,65 @@ pub struct ListArgs {
 /// Maximum width of the CHANGE column without `-o wide`.
 const CHANGE_CHARS_MAX: usize = 48;
 
-/// Builds the request for the records in a time range.
-fn list_call(time_range: &TimeRangeArgs) -> Call<'static> {
-    time_range.add_to_query(Call::get(&["audit"]))
-}
+const LIST: Renderers<AuditList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|item| cell(seq(item))).collect() };
 
-const LIST: Renderers<serde_json::Value> = Renderers {
-    text: list_text,
-    names: |response| {
-        let items = items(response, "items").iter();
-        items.map(|item| cell(item, "/seq")).collect()
-    },
-};
-
-const VERIFIED: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| {
+const VERIFIED: Renderers<AuditVerification> = Renderers {
+    text: |result, _| {
         card(&[
-            ("chain", if is_intact(response) { "intact" } else { "broken" }.to_owned()),
-            ("records", cell(response, "/records")),
-            ("first", cell(response, "/first")),
-            ("last", cell(response, "/last")),
-            ("hash", cell(response, "/hash")),
+            ("chain", if result.ok { "intact" } else { "broken" }.to_owned()),
+            ("records", cell(result.records)),
+            ("first", cell(result.first)),
+            ("last", cell(result.last)),
+            ("hash", cell(&result.hash)),
         ])
     },
-    names: |response| vec![cell(response, "/hash")],
+    names: |result| vec![cell(&result.hash)],
 };
 
 pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Result<(), CliError> {
     match command {
-        AuditCommand::List(args) => {
-            let call =
-                list_call(&args.span).with("actor", args.actor).with("action", args.action).with("target", args.target);
-            let response = context.client.old_pages(call, "items", Some(args.limit)).await?;
-            context.old_show_list(&response, LIST)
+        AuditCommand::List(ListArgs { actor, action, target, span: TimeRangeArgs { since, until }, limit }) => {
+            let query = AuditQuery { actor, action, target, since, until, ..AuditQuery::default() };
+            context.show_list(&context.client.list(LIST_AUDIT.call().query(&query), Some(limit)).await?, LIST)
         }
         AuditCommand::Verify => verify(context).await,
-        AuditCommand::Export(time_range) => export::run(context, &time_range).await,
+        AuditCommand::Export(time_range) => export::run(context, time_range).await,
     }
 }
 
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec!["SEQ", "AT", "ACTOR", "ACTION", "TARGET"];
-    if options.is_wide {
-        headers.extend(["FROM", "TOKEN", "REQUEST"]);
+fn seq(item: &AuditItem) -> u64 {
+    match item {
+        AuditItem::Record(record) => record.seq,
+        AuditItem::Damaged(damaged) => damaged.seq,
     }
-    headers.push("CHANGE");
-    let rows = items(response, "items").iter().map(|item| {
-        if item.get("damaged").is_some() {
-            let mut row = vec![cell(item, "/seq"), cell(item, "/damaged")];
-            row.resize(headers.len(), "-".to_owned());
-            return row;
-        }
-        let change = change::summarize(item);
-        let mut row = vec![cell(item, "/seq"), strip_fraction(&cell(item, "/at"))];
-        row.extend(["/actor", "/action", "/target"].map(|pointer| cell(item, pointer)));
-        if options.is_wide {
-            row.extend(["/from", "/token_id", "/request_id"].map(|pointer| cell(item, pointer)));
-            row.push(change);
-        } else {
-            row.push(truncate(&change, CHANGE_CHARS_MAX));
-        }
-        row
-    });
-    let empty_message = "no records: nothing was changed yet, or nothing matches the filters";
-    table(&headers, rows.collect(), empty_message)
+}
+
+/// Returns the record, unless it is damaged.
+fn readable(item: &AuditItem) -> Option<&AuditRecord> {
+    match item {
+        AuditItem::Record(record) => Some(record),
+        AuditItem::Damaged(_) => None,
+    }
+}
+
+fn list_text(list: &AuditList, options: &RenderOptions) -> String {
+    let change_chars_max = if options.is_wide { usize::MAX } else { CHANGE_CHARS_MAX };
+    let change = |record: &AuditRecord| truncate(&change::summarize(&record.before, &record.after), change_chars_max);
+    Table::new(&list.items, options)
+        .column("SEQ", seq)
+        .column("AT", |item| match item {
+            AuditItem::Record(record) => strip_fraction(&record.at),
+            AuditItem::Damaged(damaged) => damaged.damaged.clone(),
+        })
+        .column("ACTOR", |item| optional(readable(item).map(|record| &record.actor)))
+        .column("ACTION", |item| optional(readable(item).map(|record| &record.action)))
+        .column("TARGET", |item| optional(readable(item).map(|record| &record.target)))
+        .wide("FROM", |item| optional(readable(item).map(|record| &record.from)))
+        .wide("TOKEN", |item| optional(readable(item).and_then(|record| record.token_id.as_ref())))
+        .wide("REQUEST", |item| optional(readable(item).map(|record| &record.request_id)))
+        .column("CHANGE", |item| optional(readable(item).map(change)))
+        .render("no records: nothing was changed yet, or nothing matches the filters")
 }
 
 /// Removes the fractional seconds from a timestamp.
@@ -129,30 +127,24 @@ fn strip_fraction(at: &str) -> String {
     }
 }
 
-fn is_intact(response: &Value) -> bool {
-    response.get("ok").and_then(Value::as_bool) == Some(true)
-}
-
 /// Asks the node to verify the chain page by page, and adds up the record counts.
 async fn verify(context: &CommandContext) -> Result<(), CliError> {
     let mut record_count = 0;
-    let mut continue_token: Option<String> = None;
-    let response = loop {
-        let call = Call::get(&["audit", "verify"]).with("continue", continue_token.as_ref());
-        let mut response = context.client.get(call).await?;
-        record_count += number(&response, "/records");
-        match response.get("continue").and_then(Value::as_str) {
-            Some(next) if continue_token.as_deref() != Some(next) => continue_token = Some(next.to_owned()),
-            Some(_) | None => {
-                response["records"] = json!(record_count);
-                break response;
-            }
+    let mut query = VerifyQuery::default();
+    let mut reply = loop {
+        let reply = context.client.call(VERIFY_AUDIT.call().query(&query)).await?;
+        record_count += reply.body.records;
+        if reply.body.r#continue.is_none() || reply.body.r#continue == query.r#continue {
+            break reply;
         }
+        query.r#continue = reply.body.r#continue;
     };
-    context.old_show(&response, VERIFIED)?;
-    if is_intact(&response) {
+    reply.body.records = record_count;
+    reply.json["records"] = record_count.into();
+    context.show(&reply, VERIFIED)?;
+    if reply.body.ok {
         return Ok(());
     }
-    let (broken_seq, reason) = (cell(&response, "/broken_at"), cell(&response, "/why"));
+    let (broken_seq, reason) = (optional(reply.body.broken_at), optional(reply.body.why));
     Err(ClientError::Audit(format!("the audit chain is broken at record {broken_seq}: {reason}")).into())
 }

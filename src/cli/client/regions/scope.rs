@@ -2,32 +2,34 @@
 //! responses that combine several clusters.
 
 use ampora_rest::regions::{LIST_REGIONS, MissingRegion};
+use ampora_rest::summary::{AgentTotals, FleetSummary, RolloutTotals};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::CliError;
 use crate::client::CommandContext;
+use crate::client::cells::optional;
 use crate::client::output::Renderers;
-use crate::client::text::{card, cell, items, number, table};
+use crate::client::text::{card, cell, items, table};
 
 /// The renderers of `ampora status --region`.
-pub(in crate::client) const SUMMARY: Renderers<serde_json::Value> = Renderers {
+pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
     text: |summary, _| {
-        let counts_text = |field: &str, keys: &[&str]| {
-            let counts = keys.iter().map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
-            counts.collect::<Vec<_>>().join(", ")
-        };
-        let mut lines = vec![
-            ("agents", counts_text("agents", &["total", "healthy", "unhealthy", "stale", "disconnected"])),
-            ("rollouts", counts_text("rollouts", &["running", "paused"])),
-        ];
-        let concerns = items(summary, "attention").iter();
-        lines.extend(
-            concerns.map(|concern| ("attention", format!("{}: {}", cell(concern, "/region"), cell(concern, "/text")))),
+        let AgentTotals { total, healthy, unhealthy, stale, disconnected, .. } = summary.agents;
+        let agents = format!(
+            "{total} total, {healthy} healthy, {unhealthy} unhealthy, {stale} stale, {disconnected} disconnected"
         );
-        card(&lines) + &missing_regions_text(summary)
+        let RolloutTotals { running, paused } = summary.rollouts;
+        let mut lines = vec![("agents", agents), ("rollouts", format!("{running} running, {paused} paused"))];
+        for concern in &summary.attention {
+            lines.push((
+                "attention",
+                format!("{}: {}", optional(concern.region.as_ref()), crate::client::cells::cell(&concern.text)),
+            ));
+        }
+        card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())
     },
-    names: |summary| vec![cell(summary, "/cluster/name")],
+    names: |summary| vec![optional(summary.cluster.name.as_ref())],
 };
 
 impl CommandContext {
