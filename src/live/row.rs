@@ -1,4 +1,4 @@
-//! The short form of an agent, for tables and events.
+//! Builds the short form of an agent, for tables and events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -45,9 +45,9 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(LIST_ACTIVITY, VIEWER, list)
             .description(
                 "Lists changes by operators and fleet events: quarantined versions, finished \
-             rollouts, and nodes that went down or came back. Admins also see client addresses \
-             and the states before and after. A request scans at most 10000 records, so a \
-             filtered page may be short or empty and still have a `continue` token.",
+                 rollouts, and nodes that went down or came back. Admins also see client addresses \
+                 and the states before and after. A request scans at most 10000 records, so a \
+                 filtered page may be short or empty and still have a `continue` token.",
             )
             .returns(200, "A page of results"),
     ]

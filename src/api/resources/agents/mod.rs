@@ -77,15 +77,15 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(LIST_AGENT_HISTORY, VIEWER, history::history)
             .description(
                 "Secrets are redacted. The history of a forgotten agent is retained for \
-             `history.retention_days`. `complete` is false if a node that stores part of the \
-             history is unreachable.",
+                 `history.retention_days`. `complete` is false if a node that stores part of the \
+                 history is unreachable.",
             )
             .returns(200, "A page of results")
             .errors(&[Code::AgentNotFound, Code::HistoryUnavailable, Code::HistoryUnsupported, Code::InvalidParameter]),
         Route::new(SHOW_ADOPTION, VIEWER, adoption::adoption)
             .description(
                 "Stores nothing. Secrets become `${env:NAME}`. Known defaults of the collector, the \
-             OpAMP extension and the identity of the agent are removed.",
+                 OpAMP extension and the identity of the agent are removed.",
             )
             .returns(200, "The draft")
             .errors(&[
@@ -102,8 +102,8 @@ pub(super) fn routes() -> Vec<Route> {
         labels_route(Route::write(PUT_LABELS, OPERATOR, labels::put_labels))
             .description(
                 "Server labels override reported labels with the same key. At most 32 are allowed. \
-             Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
-             control characters. Labels from the enrollment token are preserved.",
+                 Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
+                 control characters. Labels from the enrollment token are preserved.",
             )
             .example(json!({"team": "core"})),
         labels_route(Route::write(DELETE_LABELS, OPERATOR, labels::delete_labels)),

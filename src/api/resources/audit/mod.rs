@@ -32,8 +32,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(LIST_AUDIT, ADMIN, list)
             .description(
                 "A request scans at most 10000 records, so a filtered page may be short or empty \
-             and still have a `continue` token. Unreadable records are listed as damaged \
-             regardless of the filter.",
+                 and still have a `continue` token. Unreadable records are listed as damaged \
+                 regardless of the filter.",
             )
             .returns(200, "A page of results"),
         Route::new(VERIFY_AUDIT, ADMIN, verify::verify)

@@ -1,5 +1,4 @@
-//! The API representation of audit records. It includes all hashed fields, so that exports can be
-//! verified independently.
+//! Converts audit records to their form in the API.
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::AuditRecord;

@@ -48,9 +48,9 @@ pub(super) fn routes() -> Vec<Route> {
         Route::write(CREATE_DISPATCH, OPERATOR, create)
             .description(
                 "A restart or custom message is delivered at most once, a configuration push at \
-             least once. A missing capability causes 409 if the target is one agent, and a \
-             `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
-             immediately. `agents` and `filter` skip agents that are not connected or lack the \
+                 least once. A missing capability causes 409 if the target is one agent, and a \
+                 `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
+                 immediately. `agents` and `filter` skip agents that are not connected or lack the \
                  capability. A restart of more than ten agents runs in batches, and stops when \
                  `rollout.quarantine_failures` agents are not healthy again in time.",
             )

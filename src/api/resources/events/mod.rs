@@ -45,9 +45,18 @@ const CATCH_UP_PERIOD: Duration = Duration::from_millis(20);
 const KINDS_MAX: usize = 32;
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::new(STREAM_EVENTS, VIEWER, subscribe).across_regions(AcrossRegions::Events).tag("agents").description("Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, and the \
-             last event of a batch has an `id`. After `resync` the client has to read its lists again. The stream ends \
-             when the caller loses access or the node stops. A node serves 1000 streams.").response_as::<String>(200, MEDIA_TYPE, "An endless stream").errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded])]
+    vec![
+        Route::new(STREAM_EVENTS, VIEWER, subscribe)
+            .across_regions(AcrossRegions::Events)
+            .tag("agents")
+            .description(
+                "Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, \
+                 and the last event of a batch has an `id`. After `resync` the client has to read its lists again. \
+                 The stream ends when the caller loses access or the node stops. A node serves 1000 streams.",
+            )
+            .response_as::<String>(200, MEDIA_TYPE, "An endless stream")
+            .errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded]),
+    ]
 }
 
 /// Converts the query into the description of the events that the client receives.
