@@ -22,7 +22,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The list is not paginated, because there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
+/// Lists the leases on one page, because there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
 async fn list(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,

@@ -120,7 +120,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// A replayed request returns the same snapshot as long as it is retained.
+/// Takes a snapshot. A replayed request returns the same one as long as it is retained.
 async fn take(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,

@@ -2,15 +2,15 @@
 //! responses that combine several clusters.
 
 use ampora_rest::regions::{LIST_REGIONS, MissingRegion};
-use ampora_rest::summary::{AgentTotals, FleetSummary, RolloutTotals};
+use ampora_rest::summary::{AgentTotals, FleetSummary};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::CliError;
 use crate::client::CommandContext;
-use crate::client::cells::optional;
+use crate::client::cells::{cell, optional};
 use crate::client::output::Renderers;
-use crate::client::text::{card, cell, items, table};
+use crate::client::text::{self, card, items, table};
 
 /// The renderers of `ampora status --region`.
 pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
@@ -19,13 +19,10 @@ pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
         let agents = format!(
             "{total} total, {healthy} healthy, {unhealthy} unhealthy, {stale} stale, {disconnected} disconnected"
         );
-        let RolloutTotals { running, paused } = summary.rollouts;
-        let mut lines = vec![("agents", agents), ("rollouts", format!("{running} running, {paused} paused"))];
+        let rollouts = format!("{} running, {} paused", summary.rollouts.running, summary.rollouts.paused);
+        let mut lines = vec![("agents", agents), ("rollouts", rollouts)];
         for concern in &summary.attention {
-            lines.push((
-                "attention",
-                format!("{}: {}", optional(concern.region.as_ref()), crate::client::cells::cell(&concern.text)),
-            ));
+            lines.push(("attention", format!("{}: {}", optional(concern.region.as_ref()), cell(&concern.text))));
         }
         card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())
     },
@@ -47,7 +44,7 @@ impl CommandContext {
 /// Returns one line for each region whose data is missing from a response.
 pub(in crate::client) fn missing_regions_lines(incomplete: &[MissingRegion]) -> String {
     let lines = incomplete.iter().map(|MissingRegion { region, since, reason }| {
-        let [region, since, reason] = [&**region, since, reason].map(crate::client::cells::cell);
+        let [region, since, reason] = [&**region, since, reason].map(cell);
         format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
     });
     lines.collect()
@@ -69,7 +66,7 @@ pub(in crate::client) fn list_table(
         return table(head, rows, empty_text);
     }
     for (row, item) in rows.iter_mut().zip(items(list, "items")) {
-        row.insert(0, cell(item, "/region"));
+        row.insert(0, text::cell(item, "/region"));
     }
     table(&[&["CLUSTER"], head].concat(), rows, "nothing found") + &missing_regions_text(list)
 }
