@@ -18,6 +18,13 @@ pub mod mutants;
 pub mod outcome;
 pub mod proposal;
 pub mod records;
-pub mod rows;
 pub mod selector;
 pub mod time;
+
+/// Rows: the key-value pairs in which the fleet is stored on disk.
+///
+/// Keys are ordered bytes, and values are typed records. Implementations of [`consensus::RowStore`] define how values
+/// are encoded and stored.
+pub mod rows {
+    pub use crate::fleet::tables::{Row, RowKey, RowKind};
+}

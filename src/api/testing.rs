@@ -279,6 +279,8 @@ impl TestApp {
                 hash: Sha256::digest(format!("amp_{name}")).into(),
                 created_ms: WALL_MS,
                 expires_at_ms,
+                expires_wall_ms: None,
+                created_by: None,
             },
         }));
     }

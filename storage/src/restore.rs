@@ -96,7 +96,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
                         // one bit per part; a body has at most 64 parts, so higher part numbers are ignored
                         *part_masks.entry(hash).or_default() |= 1_u64.checked_shl(part.into()).unwrap_or_default();
                     }
-                    Ok((key, row)) if !key.is_disk_only() => return Some((key, row)),
+                    Ok((key, row)) if !key.kind().is_disk_only => return Some((key, row)),
                     Ok(_) => {}
                     Err(found) => {
                         error = Some(found);
@@ -111,13 +111,10 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         }
         let fleet = fleet?;
         let summary = rows.reader.summary()?;
-        for key in fleet.row_keys() {
-            let (RowKey::BodyMeta(hash), Some(Row::BodyMeta(meta))) = (&key, fleet.row(&key)) else {
-                continue;
-            };
-            let stored_parts = part_masks.get(hash).copied().unwrap_or_default();
+        for (hash, meta) in fleet.bodies() {
+            let stored_parts = part_masks.get(&hash).copied().unwrap_or_default();
             if stored_parts.count_ones() != u32::from(meta.parts) {
-                return Err(RestoreError::Incomplete(*hash));
+                return Err(RestoreError::Incomplete(hash));
             }
         }
         Ok(Self { file, header, summary, fleet })
@@ -153,10 +150,10 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         self.file.rewind().map_err(io_error("read the file again"))?;
         let mut backup_rows = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
-        let in_memory = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row)));
+        let in_memory = fleet.rows();
         let (added, removed): (Vec<_>, Vec<_>) = changes.puts.into_iter().partition(|(_, row)| row.is_some());
         let added = added.into_iter().filter_map(|(key, row)| row.map(|row| (key, row)));
-        let keep = |key: &RowKey| key.is_disk_only() && removed.iter().all(|(removed, _)| removed != key);
+        let keep = |key: &RowKey| key.kind().is_disk_only && removed.iter().all(|(removed, _)| removed != key);
         let disk_only = backup_rows.by_ref().filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
         let all_rows = in_memory.chain(added).map(Ok).chain(disk_only);
         let encoded = all_rows.map(|read: Result<(RowKey, Row), BackupError>| {

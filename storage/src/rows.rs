@@ -175,41 +175,6 @@ fn disk_only_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row { bytes.len() } else { ROW_BYTES }
 }
 
-/// Returns the maximum number of store operations needed to write or remove a row: one for each part of the largest
-/// value that the fleet allows for this key.
-fn ops_max(key: &RowKey) -> usize {
-    match key {
-        RowKey::Meta
-        | RowKey::Node(_)
-        | RowKey::BodyMeta(_)
-        | RowKey::BodyPart(..)
-        | RowKey::Delivery(..)
-        | RowKey::Token(_)
-        | RowKey::AuditHead
-        | RowKey::LastBackup
-        | RowKey::Downtime
-        | RowKey::RolloutRules
-        | RowKey::BrowserSessions(_)
-        | RowKey::TokenNote(_)
-        | RowKey::Liveness(_)
-        | RowKey::Lease(_)
-        | RowKey::Peer(_)
-        | RowKey::JoinToken(_)
-        | RowKey::ClusterHead
-        | RowKey::MemberNote(_)
-        | RowKey::Silence(_)
-        | RowKey::LogProgress => 1,
-        RowKey::Agent(_) | RowKey::RolloutRecord(_) => 3,
-        RowKey::Audit(_) | RowKey::EnrollmentToken(_) | RowKey::Enrollment(_) => 2,
-        RowKey::Group(_) => 5,
-        RowKey::Rollout(_) => 9,
-        RowKey::Dispatch(_) => 9,
-        RowKey::Idempotency(_) | RowKey::Variables(_) => 10,
-        RowKey::Regions => 40,
-        RowKey::Configuration(_) => 130,
-    }
-}
-
 impl Segment {
     fn has_space_for(&self, change: &EntryChanges, bytes: usize, ops: usize) -> bool {
         let rows = change.dirty.len() + change.puts.len();
@@ -360,7 +325,7 @@ impl RowStore for Rows {
         let puts = change.puts.iter().filter_map(|(_, row)| row.as_ref());
         let put_bytes: usize = puts.map(disk_only_bytes).sum();
         let bytes = put_bytes + change.dirty.len() * ROW_BYTES;
-        let ops: usize = change.dirty.iter().map(ops_max).sum();
+        let ops: usize = change.dirty.iter().map(|key| key.kind().parts_max).sum();
         pending.bytes += bytes;
         pending.puts.extend(change.puts.iter().cloned());
         let (fleet, keys) = (&change.fleet, change.dirty.iter());

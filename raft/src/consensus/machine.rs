@@ -70,7 +70,7 @@ fn install(
     snapshot: &SnapshotData,
 ) -> io::Result<(Fleet, StringInterner)> {
     let rows = snapshot.rows()?;
-    let in_memory = rows.iter().filter(|(key, _)| !key.is_disk_only());
+    let in_memory = rows.iter().filter(|(key, _)| !key.kind().is_disk_only);
     let fleet = load_fleet(in_memory.cloned(), &mut interner)?;
     store.install(state, &rows)?;
     Ok((fleet, interner))

@@ -43,15 +43,8 @@ impl SnapshotData {
             SnapshotSource::Rows(rows) => return Ok(rows.to_vec()),
             SnapshotSource::Own { fleet, store } => (fleet, store),
         };
-        let mut rows: Vec<_> = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row))).collect();
-        let bodies: Vec<_> = rows
-            .iter()
-            .filter_map(|(key, row)| match (key, row) {
-                (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) => Some((*hash, meta.clone())),
-                _ => None,
-            })
-            .collect();
-        for (hash, meta) in bodies {
+        let mut rows: Vec<_> = fleet.rows().collect();
+        for (hash, meta) in fleet.bodies() {
             for part in 0..meta.parts {
                 let key = RowKey::BodyPart(hash, part);
                 // Parts that were not uploaded yet are not in the snapshot.

@@ -7,8 +7,8 @@ use super::limits::{IDEMPOTENCY_MAX, KEY_BYTES_MAX, TEXT_BYTES_MAX};
 use super::{Applied, Fleet};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Entry, Idempotency, Origin};
-use crate::records::FleetMeta;
-use crate::rows::{IdempotencyRow, RowKey};
+use crate::records::IdempotencyRow;
+use crate::rows::RowKey;
 
 impl Fleet {
     /// Applies the committed entry at `index`.
@@ -16,7 +16,7 @@ impl Fleet {
     /// The result depends only on the fleet and the entry. The function never fails: a rejection is an outcome, and a
     /// rejected entry only advances fleet time.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
-        let meta_before = Arc::clone(&self.meta);
+        let meta_before = self.meta.clone();
         if entry.time_ms > self.meta.time_ms {
             self.meta_mut().time_ms = entry.time_ms;
         }
@@ -27,7 +27,7 @@ impl Fleet {
         };
         // Write the `Meta` row even if only fleet time advanced. Otherwise a restarted node would have an older time
         // than the other nodes at the same index. The first entry always writes the row, because loading requires it.
-        if self.meta != meta_before || *meta_before == FleetMeta::default() {
+        if self.meta != meta_before || meta_before.is_default() {
             cx.dirty(RowKey::Meta);
         }
         cx.finish(outcome)
@@ -39,7 +39,7 @@ impl Fleet {
         let Some(idempotency) = &entry.origin.idempotency else {
             return entry.proposal.apply(self, cx);
         };
-        if let Some(row) = self.idempotency.get(&idempotency.key) {
+        if let Some(row) = self.idempotency_keys.get(&idempotency.key) {
             return if row.digest == idempotency.digest { Ok(row.outcome.clone()) } else { Err(Rejection::KeyReused) };
         }
         let outcome = entry.proposal.apply(self, cx)?;
@@ -52,7 +52,7 @@ impl Fleet {
         let row =
             IdempotencyRow { digest: idempotency.digest, outcome: outcome.clone(), index: cx.index, at_ms: cx.time_ms };
         self.put_idempotency_key(cx, Arc::clone(&idempotency.key), row);
-        if self.idempotency.len() > IDEMPOTENCY_MAX {
+        if self.idempotency_keys.len() > IDEMPOTENCY_MAX {
             self.drop_oldest_idempotency_key(cx);
         }
     }

@@ -109,9 +109,8 @@ impl<'a> Context<'a> {
         self.effects.push(effect);
     }
 
-    /// Marks a dispatch as changed. It causes one effect, however many of its deliveries changed.
+    /// Notes that a dispatch changed. It causes one effect, however many of its deliveries changed.
     pub(super) fn dispatch_changed(&mut self, id: DispatchId) {
-        self.dirty.insert(RowKey::Dispatch(id));
         self.changed_dispatches.insert(id);
     }
 

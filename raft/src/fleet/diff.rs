@@ -71,34 +71,34 @@ fn union<K: Ord>(mut keys: Vec<K>, more: Vec<K>) -> Vec<K> {
 impl Fleet {
     /// The agents whose record or recorded period of silence changed since `old`.
     pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
-        let silences = changed_keys(&old.silences, &self.silences);
-        union(changed_keys(&old.agents, &self.agents), silences)
+        let silences = self.silences.changed_since(&old.silences);
+        union(self.agents.changed_since(&old.agents), silences)
     }
 
     /// The groups whose record or rollout state changed since `old`.
     pub fn changed_groups(&self, old: &Self) -> Vec<Arc<str>> {
-        let rollouts = changed_keys(&old.rollouts, &self.rollouts);
-        union(changed_keys(&old.groups, &self.groups), rollouts)
+        let rollouts = self.rollouts.changed_since(&old.rollouts);
+        union(self.groups.changed_since(&old.groups), rollouts)
     }
 
     /// The configurations that changed since `old`.
     pub fn changed_configurations(&self, old: &Self) -> Vec<Arc<str>> {
-        changed_keys(&old.configurations, &self.configurations)
+        self.configurations.changed_since(&old.configurations)
     }
 
     /// The rollouts whose record changed since `old`.
     pub fn changed_rollouts(&self, old: &Self) -> Vec<RolloutId> {
-        changed_keys(&old.rollout_records, &self.rollout_records)
+        self.rollout_records.changed_since(&old.rollout_records)
     }
 
     /// The dispatches that changed since `old`.
     pub fn changed_dispatches(&self, old: &Self) -> Vec<DispatchId> {
-        changed_keys(&old.dispatches, &self.dispatches)
+        self.dispatches.changed_since(&old.dispatches)
     }
 
     /// The deliveries that changed since `old`.
     pub fn changed_deliveries(&self, old: &Self) -> Vec<(DispatchId, InstanceUid)> {
-        changed_keys(&old.deliveries, &self.deliveries)
+        self.deliveries.changed_since(&old.deliveries)
     }
 }
 

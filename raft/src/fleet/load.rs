@@ -38,19 +38,18 @@ impl Fleet {
         let (mut has_rows, mut has_meta) = (false, false);
         for (key, row) in rows {
             has_rows = true;
-            if key == RowKey::Meta {
-                if has_meta {
-                    return Err(LoadError::DuplicateKey(key));
-                }
-                has_meta = true;
+            has_meta |= key == RowKey::Meta;
+            match fleet.load_row(key.clone(), row) {
+                Some(false) => {}
+                Some(true) => return Err(LoadError::DuplicateKey(key)),
+                None => return Err(LoadError::KeyMismatch(key)),
             }
-            fleet.load_row(key, row)?;
         }
         if has_rows && !has_meta {
             return Err(contradiction(RowKey::Meta, "it is missing"));
         }
-        fleet.index_orphans();
-        fleet.index_vacant();
+        fleet.check_keys()?;
+        fleet.build_indices();
         fleet.check_agents()?;
         fleet.check_configurations()?;
         fleet.check_groups()?;
@@ -60,97 +59,41 @@ impl Fleet {
         Ok(fleet)
     }
 
-    fn load_row(&mut self, key: RowKey, row: Row) -> Result<(), LoadError> {
-        let is_duplicate = match (&key, row) {
-            (RowKey::Meta, Row::Meta(meta)) => {
-                self.meta = meta;
-                false
-            }
-            (RowKey::Node(id), Row::Node(node)) if *id == node.id => self.nodes.insert_cow(*id, node).is_some(),
-            (RowKey::Agent(uid), Row::Agent(agent)) if *uid == agent.uid => {
-                self.derived.index_agent(None, Some(&agent));
-                self.agents.insert_cow(*uid, agent).is_some()
-            }
-            (RowKey::Configuration(name), Row::Configuration(value)) if *name == value.name => {
-                self.configurations.insert_cow(Arc::clone(name), value).is_some()
-            }
-            (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) => {
-                self.derived.index_body(*hash, &meta);
-                self.bodies.insert_cow(*hash, meta).is_some()
-            }
-            (RowKey::BodyPart(..), Row::BodyPart(_)) | (RowKey::Audit(_), Row::Audit(_)) => false,
-            (RowKey::Downtime, Row::Downtime(downtime)) => {
-                let previous = std::mem::replace(&mut self.downtime, downtime);
-                previous.wall_ms != 0
-            }
-            (RowKey::AuditHead, Row::AuditHead(head)) => {
-                let previous = std::mem::replace(&mut self.audit, head);
-                previous.last != 0
-            }
-            (RowKey::Group(name), Row::Group(group)) if *name == group.name => {
-                self.derived.groups.insert(&group);
-                self.groups.insert_cow(Arc::clone(name), group).is_some()
-            }
-            (RowKey::Dispatch(id), Row::Dispatch(dispatch)) if *id == dispatch.id => {
-                self.derived.index_dispatch(&dispatch);
-                self.dispatches.insert_cow(*id, dispatch).is_some()
-            }
-            (RowKey::Delivery(id, uid), Row::Delivery(delivery))
-                if (*id, *uid) == (delivery.dispatch, delivery.agent) =>
-            {
-                self.derived.index_delivery((*id, *uid), &delivery.state);
-                self.deliveries.insert_cow((*id, *uid), delivery).is_some()
-            }
-            (RowKey::Token(id), Row::Token(token)) if *id == token.id => {
-                self.derived.index_token(&token);
-                self.tokens.insert_cow(Arc::clone(id), token).is_some()
-            }
-            (RowKey::Idempotency(name), Row::Idempotency(row)) => {
-                self.derived.idempotency_order.insert_cow((row.index, Arc::clone(name)));
-                self.idempotency.insert_cow(Arc::clone(name), row).is_some()
-            }
-            (RowKey::Rollout(name), Row::Rollout(rollout)) if *name == rollout.group => {
-                self.derived.index_candidate(&rollout);
-                self.rollouts.insert_cow(Arc::clone(name), rollout).is_some()
-            }
-            (RowKey::RolloutRules, Row::RolloutRules(rules)) => self.rollout_rules.replace(rules).is_some(),
-            (_, row) => self.load_other_row(&key, row)?,
-        };
-        if is_duplicate { Err(LoadError::DuplicateKey(key)) } else { Ok(()) }
+    /// Checks that each record that contains its key is stored under that key.
+    fn check_keys(&self) -> Result<(), LoadError> {
+        let misfiled = [
+            self.nodes.misfiled(|node| node.id),
+            self.agents.misfiled(|agent| agent.uid),
+            self.configurations.misfiled(|configuration| Arc::clone(&configuration.name)),
+            self.groups.misfiled(|group| Arc::clone(&group.name)),
+            self.dispatches.misfiled(|dispatch| dispatch.id),
+            self.deliveries.misfiled(|delivery| (delivery.dispatch, delivery.agent)),
+            self.tokens.misfiled(|token| Arc::clone(&token.id)),
+            self.enrollment_tokens.misfiled(|token| Arc::clone(&token.id)),
+            self.enrollments.misfiled(|enrollment| enrollment.agent),
+            self.rollouts.misfiled(|rollout| Arc::clone(&rollout.group)),
+            self.leases.misfiled(|lease| Arc::clone(&lease.name)),
+            self.peers.misfiled(|peer| peer.id),
+            self.join_tokens.misfiled(|token| Arc::clone(&token.id)),
+            self.rollout_records.misfiled(|record| record.id),
+        ];
+        misfiled.into_iter().flatten().next().map_or(Ok(()), |key| Err(LoadError::KeyMismatch(key)))
     }
 
-    /// Loads rows of tokens, enrollments, rollout records and the cluster. Returns whether the row was a duplicate.
-    fn load_other_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
-        Ok(match (key, row) {
-            (RowKey::EnrollmentToken(id), Row::EnrollmentToken(token)) if *id == token.id => {
-                self.derived.enrollment_hashes.insert_cow((token.hash, Arc::clone(id)));
-                self.enrollment_tokens.insert_cow(Arc::clone(id), token).is_some()
-            }
-            (RowKey::Enrollment(uid), Row::Enrollment(enrollment)) if *uid == enrollment.agent => {
-                self.index_enrollment(&enrollment);
-                self.enrollments.insert_cow(*uid, enrollment).is_some()
-            }
-            (RowKey::BrowserSessions(id), Row::BrowserSessions(row)) => {
-                self.browser_sessions.insert_cow(Arc::clone(id), row).is_some()
-            }
-            (RowKey::LastBackup, Row::LastBackup(row)) => self.last_backup.replace(row).is_some(),
-            (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
-                self.token_notes.insert_cow(Arc::clone(id), note).is_some()
-            }
-            (RowKey::Regions, Row::Regions(row)) => std::mem::replace(&mut self.regions, row) != Arc::default(),
-            (RowKey::Variables(name), Row::Variables(row)) => {
-                self.variables.insert_cow(Arc::clone(name), row).is_some()
-            }
-            (RowKey::Silence(uid), Row::Silence(row)) => self.silences.insert_cow(*uid, row).is_some(),
-            (RowKey::RolloutRecord(id), Row::RolloutRecord(record)) if *id == record.id => {
-                self.derived.index_rollout_record(&record);
-                self.rollout_records.insert_cow(*id, record).is_some()
-            }
-            (_, row) => {
-                let is_duplicate = self.load_cluster_row(key, row);
-                is_duplicate.ok_or_else(|| LoadError::KeyMismatch(key.clone()))?
-            }
-        })
+    fn build_indices(&mut self) {
+        let derived = &mut self.derived;
+        self.agents.values().for_each(|agent| derived.index_agent(None, Some(agent)));
+        self.bodies.iter().for_each(|(hash, body)| derived.index_body(*hash, body));
+        self.groups.values().for_each(|group| derived.groups.insert(group));
+        self.dispatches.values().for_each(|dispatch| derived.index_dispatch(dispatch));
+        self.deliveries.iter().for_each(|(key, delivery)| derived.index_delivery(*key, &delivery.state));
+        self.tokens.values().for_each(|token| derived.index_token(token));
+        self.rollouts.values().for_each(|rollout| derived.index_candidate(rollout));
+        self.rollout_records.values().for_each(|record| derived.index_rollout_record(record));
+        for (key, row) in self.idempotency_keys.iter() {
+            derived.idempotency_order.insert_cow((row.index, Arc::clone(key)));
+        }
+        self.index_enrollments();
     }
 
     fn check_agents(&self) -> Result<(), LoadError> {
@@ -201,7 +144,7 @@ impl Fleet {
                 *references.entry(version.hash).or_insert(0_u32) += 1;
             }
         }
-        for (hash, body) in &self.bodies {
+        for (hash, body) in self.bodies.iter() {
             let version_count = references.remove(hash).unwrap_or(0);
             if version_count != body.references || version_count > 0 && !body.is_complete() {
                 return Err(contradiction(RowKey::BodyMeta(*hash), "its references differ"));
@@ -224,19 +167,13 @@ impl Fleet {
                 }
             }
         }
-        for (name, _) in &self.rollouts {
+        for (name, _) in self.rollouts.iter() {
             if self.groups.get(name).is_none() {
                 let key = RowKey::Rollout(Arc::clone(name));
                 return Err(contradiction(key, "its group is missing"));
             }
         }
-        for (name, _) in &self.variables {
-            if self.groups.get(name).is_none() {
-                let key = RowKey::Variables(Arc::clone(name));
-                return Err(contradiction(key, "its group is missing"));
-            }
-        }
-        for (id, record) in &self.rollout_records {
+        for (id, record) in self.rollout_records.iter() {
             let open = self.open_rollout(&record.group);
             if record.is_open() && open.is_none_or(|open| open.id != *id) {
                 let key = RowKey::RolloutRecord(*id);
@@ -247,7 +184,7 @@ impl Fleet {
     }
 
     fn check_audit(&self) -> Result<(), LoadError> {
-        let head = &self.audit;
+        let head = &self.audit_head;
         if head.first > head.last.saturating_add(1) || head.last > 0 && head.first == 0 {
             return Err(contradiction(RowKey::AuditHead, "its numbers are not in order"));
         }
@@ -265,7 +202,7 @@ impl Fleet {
                 return Err(contradiction(key, "its counts differ from its deliveries"));
             }
         }
-        for ((id, uid), _) in &self.deliveries {
+        for ((id, uid), _) in self.deliveries.iter() {
             if self.dispatches.get(id).is_none() {
                 let key = RowKey::Delivery(*id, *uid);
                 return Err(contradiction(key, "its dispatch is missing"));

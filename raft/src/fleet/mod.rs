@@ -6,8 +6,8 @@
 //!
 //! A proposal is a requested change. Each kind of proposal has its own file, in the folder of the resource that it
 //! changes. Its `apply` performs all checks before it changes anything, so that a rejected proposal has no effect.
-//! Records are only changed through the functions in `tables`, which also update the indices and report the changed
-//! rows.
+//! `tables` lists the tables, which report their changed rows. A table with an index or an effect is changed through a
+//! function that maintains these too; see `write`.
 //!
 //! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. If
 //! operators can make a proposal, its `apply` must call `cx.audit(action, &target, before, after)` once after all
@@ -34,8 +34,9 @@ pub(crate) mod regions;
 pub(crate) mod retention;
 pub(crate) mod rollouts;
 pub mod sizes;
-mod tables;
+pub(crate) mod tables;
 pub(crate) mod tokens;
+mod write;
 
 use std::sync::Arc;
 
@@ -52,17 +53,13 @@ pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
 pub use load::LoadError;
 pub use retention::{is_bare, is_past_retention};
 pub use rollouts::failure_threshold::GateReading;
+pub use tables::Fleet;
 pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 
 use crate::effect::Effect;
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, RolloutId};
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{
-    AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery, Dispatch, Downtime,
-    Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken, LastBackup, Lease, Liveness, LogProgress,
-    MemberNote, Node, Peer, Regions, Rollout, RolloutRecord, RolloutRules, Silence, Token, TokenNote,
-};
-use crate::rows::{IdempotencyRow, Row, RowKey};
+use crate::rows::{Row, RowKey};
 
 /// The number of elements per leaf of the persistent maps.
 ///
@@ -70,45 +67,8 @@ use crate::rows::{IdempotencyRow, Row, RowKey};
 /// would copy 12 KiB.
 const CHUNK: usize = 64;
 
-type Table<K, V> = Map<K, Arc<V>, CHUNK>;
+type Lookup<K, V> = Map<K, V, CHUNK>;
 type Index<K> = Set<K, CHUNK>;
-
-/// The replicated state. Cloning takes constant time, because collections are persistent and records are shared.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fleet {
-    meta: Arc<FleetMeta>,
-    nodes: Table<NodeId, Node>,
-    agents: Table<InstanceUid, AgentRecord>,
-    configurations: Table<Arc<str>, Configuration>,
-    bodies: Table<ConfigHash, BodyMeta>,
-    groups: Table<Arc<str>, Group>,
-    dispatches: Table<DispatchId, Dispatch>,
-    deliveries: Table<(DispatchId, InstanceUid), Delivery>,
-    tokens: Table<Arc<str>, Token>,
-    idempotency: Table<Arc<str>, IdempotencyRow>,
-    audit: Arc<AuditHead>,
-    downtime: Arc<Downtime>,
-    /// The rollout state of each group, by the name of the group. Individual rollouts are in `rollout_records`.
-    rollouts: Table<Arc<str>, Rollout>,
-    rollout_rules: Option<RolloutRules>,
-    enrollment_tokens: Table<Arc<str>, EnrollmentToken>,
-    enrollments: Table<InstanceUid, Enrollment>,
-    token_notes: Table<Arc<str>, TokenNote>,
-    browser_sessions: Table<Arc<str>, BrowserSessions>,
-    liveness: Table<NodeId, Liveness>,
-    leases: Table<Arc<str>, Lease>,
-    peers: Table<NodeId, Peer>,
-    regions: Arc<Regions>,
-    join_tokens: Table<Arc<str>, JoinToken>,
-    head: Arc<ClusterHead>,
-    member_notes: Table<NodeId, MemberNote>,
-    log_progress: Arc<LogProgress>,
-    rollout_records: Table<RolloutId, RolloutRecord>,
-    silences: Table<InstanceUid, Silence>,
-    variables: Table<Arc<str>, GroupVariables>,
-    last_backup: Option<LastBackup>,
-    derived: Derived,
-}
 
 /// Indices over the tables. They are not stored; `load` rebuilds them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -149,15 +109,15 @@ struct Derived {
     /// Agents by enrollment token.
     enrolled: Index<(Arc<str>, InstanceUid)>,
     /// The number of enrollments of each token. Tokens without enrollments are omitted.
-    enrolled_agent_count: Table<Arc<str>, u32>,
+    enrolled_agent_count: Lookup<Arc<str>, u32>,
     /// Enrollments of removed agents, by token.
     vacant: Index<(Arc<str>, InstanceUid)>,
     /// The number of entries in `vacant` for each token. Tokens without any are omitted.
-    vacant_count: Table<Arc<str>, u32>,
+    vacant_count: Lookup<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
     /// The open rollout of each group. Groups without one are omitted.
-    open_rollouts: Table<Arc<str>, RolloutId>,
+    open_rollouts: Lookup<Arc<str>, RolloutId>,
 }
 
 /// The result of applying an entry.

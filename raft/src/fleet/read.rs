@@ -1,15 +1,14 @@
 //! Read access to the fleet (the replicated state). All iterators are sorted by key.
 
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::Fleet;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
-    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, Downtime, FleetMeta, Group, Node, Rollout,
-    RolloutRules, Session, Token, VersionRef,
+    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, Rollout, RolloutRules,
+    Session, Token, VersionRef,
 };
-use crate::rows::{Row, RowKey};
 
 const MIN_UID: InstanceUid = InstanceUid::nil();
 const MAX_UID: InstanceUid = InstanceUid::max();
@@ -27,7 +26,7 @@ impl Fleet {
 
     /// All nodes.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
-        (&self.nodes).into_iter().map(|(_, node)| node)
+        self.nodes.values()
     }
 
     /// Returns an agent if it has a description.
@@ -53,8 +52,7 @@ impl Fleet {
     /// Iterates over the records of all agents, with or without a description, sorted by uid and starting after the
     /// uid `after`.
     pub fn agent_records(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        let from = after.map_or(Unbounded, Excluded);
-        self.agents.range::<InstanceUid, _>((from, Unbounded)).map(|(_, agent)| agent)
+        self.agents.after(after)
     }
 
     /// The number of agent records, with or without a description. The setting `agents.max` limits this number.
@@ -75,13 +73,17 @@ impl Fleet {
 
     /// Iterates over the configurations, sorted by name and starting after the name `after`.
     pub fn configurations(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Configuration>> {
-        let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
-        self.configurations.range::<Arc<str>, _>((from, Unbounded)).map(|(_, value)| value)
+        self.configurations.after(after.map(Arc::from))
     }
 
     /// Returns the metadata of a body.
     pub fn body(&self, hash: &ConfigHash) -> Option<&Arc<BodyMeta>> {
         self.bodies.get(hash)
+    }
+
+    /// Iterates over the metadata of all bodies, sorted by hash.
+    pub fn bodies(&self) -> impl Iterator<Item = (ConfigHash, &Arc<BodyMeta>)> {
+        self.bodies.iter().map(|(hash, body)| (*hash, body))
     }
 
     /// Returns a group.
@@ -91,8 +93,7 @@ impl Fleet {
 
     /// Iterates over the groups, sorted by name and starting after the name `after`.
     pub fn groups(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Group>> {
-        let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
-        self.groups.range::<Arc<str>, _>((from, Unbounded)).map(|(_, value)| value)
+        self.groups.after(after.map(Arc::from))
     }
 
     /// Returns the rollout state of a group; `None` before its first assignment.
@@ -102,7 +103,7 @@ impl Fleet {
 
     /// The rollout states of all groups, sorted by name.
     pub fn rollouts(&self) -> impl Iterator<Item = &Arc<Rollout>> {
-        (&self.rollouts).into_iter().map(|(_, rollout)| rollout)
+        self.rollouts.values()
     }
 
     /// Iterates over the groups with a running rollout, sorted by the hash of the version and then by name.
@@ -150,7 +151,7 @@ impl Fleet {
 
     /// The settings for rollouts.
     pub fn rollout_rules(&self) -> RolloutRules {
-        self.rollout_rules.unwrap_or_default()
+        *self.rollout_rules
     }
 
     /// Returns a dispatch.
@@ -160,8 +161,7 @@ impl Fleet {
 
     /// Iterates over the dispatches, newest first. If `before` is set, only lower ids are included.
     pub fn dispatches(&self, before: Option<DispatchId>) -> impl Iterator<Item = &Arc<Dispatch>> {
-        let to = before.map_or(Unbounded, Excluded);
-        self.dispatches.range::<DispatchId, _>((Unbounded, to)).rev().map(|(_, value)| value)
+        self.dispatches.before(before)
     }
 
     /// Returns a delivery.
@@ -171,9 +171,8 @@ impl Fleet {
 
     /// Iterates over the deliveries of a dispatch, sorted by uid and starting after the uid `after`.
     pub fn deliveries(&self, id: DispatchId, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<Delivery>> {
-        let from = after.map_or(std::ops::Bound::Included((id, MIN_UID)), |uid| Excluded((id, uid)));
-        let to = std::ops::Bound::Included((id, MAX_UID));
-        self.deliveries.range::<(DispatchId, InstanceUid), _>((from, to)).map(|(_, value)| value)
+        let from = after.map_or(Included((id, MIN_UID)), |uid| Excluded((id, uid)));
+        self.deliveries.range(from, Included((id, MAX_UID)))
     }
 
     /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.
@@ -206,7 +205,7 @@ impl Fleet {
 
     /// Returns the API token whose secret has this SHA-256.
     pub fn token(&self, hash: &[u8; 32]) -> Option<&Arc<Token>> {
-        let from = std::ops::Bound::Included((*hash, Arc::<str>::from("")));
+        let from = Included((*hash, Arc::<str>::from("")));
         let mut found = self.derived.token_hashes.range::<([u8; 32], Arc<str>), _>((from, Unbounded));
         let (_, id) = found.next().filter(|(found, _)| found == hash)?;
         self.tokens.get(id)
@@ -214,13 +213,12 @@ impl Fleet {
 
     /// All API tokens, sorted by id.
     pub fn tokens(&self) -> impl Iterator<Item = &Arc<Token>> {
-        (&self.tokens).into_iter().map(|(_, token)| token)
+        self.tokens.values()
     }
 
     /// Iterates over the API tokens, sorted by id and starting after the id `after`.
     pub fn tokens_after(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Token>> {
-        let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
-        self.tokens.range::<Arc<str>, _>((from, Unbounded)).map(|(_, token)| token)
+        self.tokens.after(after.map(Arc::from))
     }
 
     /// Returns `true` if the node is live and has not registered again since `epoch`. Sessions and leases from that
@@ -238,84 +236,5 @@ impl Fleet {
     /// session.
     pub fn valid_session(&self, agent: &AgentRecord) -> Option<Session> {
         agent.session.filter(|session| self.is_live(session.node, session.epoch))
-    }
-
-    /// Returns the row with this key; `None` if it does not exist or is only on disk.
-    pub fn row(&self, key: &RowKey) -> Option<Row> {
-        match key {
-            RowKey::Meta => Some(Row::Meta(Arc::clone(&self.meta))),
-            RowKey::Node(id) => self.nodes.get(id).cloned().map(Row::Node),
-            RowKey::Agent(uid) => self.agents.get(uid).cloned().map(Row::Agent),
-            RowKey::Configuration(name) => self.configurations.get(name).cloned().map(Row::Configuration),
-            RowKey::BodyMeta(hash) => self.bodies.get(hash).cloned().map(Row::BodyMeta),
-            RowKey::BodyPart(..) | RowKey::Audit(_) => None,
-            RowKey::Downtime => {
-                let is_recorded = *self.downtime != Downtime::default();
-                is_recorded.then(|| Row::Downtime(Arc::clone(&self.downtime)))
-            }
-            RowKey::AuditHead => (self.audit.last > 0).then(|| Row::AuditHead(Arc::clone(&self.audit))),
-            RowKey::Group(name) => self.groups.get(name).cloned().map(Row::Group),
-            RowKey::Dispatch(id) => self.dispatches.get(id).cloned().map(Row::Dispatch),
-            RowKey::Delivery(id, uid) => self.deliveries.get(&(*id, *uid)).cloned().map(Row::Delivery),
-            RowKey::Token(id) => self.tokens.get(id).cloned().map(Row::Token),
-            RowKey::Idempotency(key) => self.idempotency.get(key).cloned().map(Row::Idempotency),
-            RowKey::Rollout(name) => self.rollouts.get(name).cloned().map(Row::Rollout),
-            RowKey::LastBackup => self.last_backup.map(Row::LastBackup),
-            RowKey::RolloutRules => self.rollout_rules.map(Row::RolloutRules),
-            RowKey::EnrollmentToken(id) => self.enrollment_tokens.get(id).cloned().map(Row::EnrollmentToken),
-            RowKey::Enrollment(uid) => self.enrollments.get(uid).cloned().map(Row::Enrollment),
-            RowKey::TokenNote(id) => self.token_notes.get(id).cloned().map(Row::TokenNote),
-            RowKey::BrowserSessions(id) => self.browser_sessions(id).cloned().map(Row::BrowserSessions),
-            RowKey::Liveness(_)
-            | RowKey::Lease(_)
-            | RowKey::Peer(_)
-            | RowKey::JoinToken(_)
-            | RowKey::ClusterHead
-            | RowKey::MemberNote(_)
-            | RowKey::LogProgress => self.cluster_row(key),
-            RowKey::Regions => self.regions_row().cloned().map(Row::Regions),
-            RowKey::Variables(name) => self.variables.get(name).cloned().map(Row::Variables),
-            RowKey::Silence(uid) => self.silences.get(uid).cloned().map(Row::Silence),
-            RowKey::RolloutRecord(id) => self.rollout_records.get(id).cloned().map(Row::RolloutRecord),
-        }
-    }
-
-    /// The keys of all rows in memory, sorted. A snapshot contains these, and the rows that are only on disk.
-    pub fn row_keys(&self) -> impl Iterator<Item = RowKey> {
-        std::iter::once(RowKey::Meta)
-            .chain((&self.nodes).into_iter().map(|(id, _)| RowKey::Node(*id)))
-            .chain((&self.agents).into_iter().map(|(uid, _)| RowKey::Agent(*uid)))
-            .chain((&self.configurations).into_iter().map(|(name, _)| RowKey::Configuration(Arc::clone(name))))
-            .chain((&self.bodies).into_iter().map(|(hash, _)| RowKey::BodyMeta(*hash)))
-            .chain((&self.groups).into_iter().map(|(name, _)| RowKey::Group(Arc::clone(name))))
-            .chain((&self.dispatches).into_iter().map(|(id, _)| RowKey::Dispatch(*id)))
-            .chain((&self.deliveries).into_iter().map(|(key, _)| RowKey::Delivery(key.0, key.1)))
-            .chain((&self.tokens).into_iter().map(|(id, _)| RowKey::Token(Arc::clone(id))))
-            .chain((&self.idempotency).into_iter().map(|(key, _)| RowKey::Idempotency(Arc::clone(key))))
-            .chain((self.audit.last > 0).then_some(RowKey::AuditHead))
-            .chain((*self.downtime != Downtime::default()).then_some(RowKey::Downtime))
-            .chain(self.rollout_keys())
-            .chain((&self.enrollment_tokens).into_iter().map(|(id, _)| RowKey::EnrollmentToken(Arc::clone(id))))
-            .chain((&self.enrollments).into_iter().map(|(uid, _)| RowKey::Enrollment(*uid)))
-            .chain((&self.token_notes).into_iter().map(|(id, _)| RowKey::TokenNote(Arc::clone(id))))
-            .chain(self.cluster_keys())
-            .chain(self.rollout_record_keys())
-            .chain(self.browser_session_keys())
-            .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
-            .chain(self.variable_row_keys())
-            .chain(self.regions_row().map(|_| RowKey::Regions))
-            .chain(self.last_backup.map(|_| RowKey::LastBackup))
-    }
-
-    fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {
-        let rollouts = (&self.rollouts).into_iter();
-        rollouts
-            .map(|(name, _)| RowKey::Rollout(Arc::clone(name)))
-            .chain(self.rollout_rules.map(|_| RowKey::RolloutRules))
-    }
-
-    fn rollout_record_keys(&self) -> impl Iterator<Item = RowKey> {
-        let records = (&self.rollout_records).into_iter();
-        records.map(|(id, _)| RowKey::RolloutRecord(*id))
     }
 }

@@ -97,7 +97,8 @@ pub(super) fn peer_bytes(peer: &Peer) -> usize {
 }
 
 pub(super) fn token_bytes(token: &Token) -> usize {
-    text_bytes(&token.id) + text_bytes(&token.name) + 1 + HASH + 1 + 2 * NUMBER
+    let creator = token.created_by.as_deref().map_or(0, text_bytes);
+    text_bytes(&token.id) + text_bytes(&token.name) + creator + HASH + 4 + 3 * NUMBER
 }
 
 fn update_bytes(update: &AgentUpdate) -> usize {

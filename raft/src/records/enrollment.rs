@@ -41,14 +41,3 @@ pub struct Enrollment {
     /// Wall time of the enrollment, for display.
     pub enrolled_ms: u64,
 }
-
-/// Additional information about an operator's token, for display.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TokenNote {
-    /// The id of the token.
-    pub token: Arc<str>,
-    /// The actor that created the token; set by `apply`.
-    pub created_by: Arc<str>,
-    /// Wall time at which the token expires.
-    pub expires_wall_ms: Option<u64>,
-}

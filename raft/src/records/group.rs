@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::VersionRef;
+use super::{Rendering, Variables, VersionRef};
 use crate::selector::Selector;
 
 /// A group of agents.
@@ -24,6 +24,10 @@ pub struct Group {
     pub assignment: Option<Assignment>,
     /// How a new version is rolled out.
     pub pace: Pace,
+    /// The values for the assigned version and for later assignments.
+    pub variables: Variables,
+    /// The renderings of the next, settled and previous versions. A version without variables has none.
+    pub renderings: Vec<Rendering>,
     /// The log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.

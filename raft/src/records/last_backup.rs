@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// The last scheduled backup that was verified and stored. Its name is recorded in the audit log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// The default value means that there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastBackup {
     /// The index of the last log entry that the backup includes.
     pub index: u64,

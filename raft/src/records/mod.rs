@@ -1,6 +1,7 @@
 //! The records of the fleet, stored as rows.
 //!
-//! Their encodings must not change. New fields go into new kinds of rows.
+//! A released layout must stay readable. To add a field, give the record a new layout and a conversion, as
+//! `docs/adr/2026-11-24-codec-and-versioning.md` describes.
 
 mod agent;
 mod audit;
@@ -13,6 +14,7 @@ mod downtime;
 mod enrollment;
 mod group;
 mod health;
+mod idempotency;
 mod interner;
 mod join_token;
 mod last_backup;
@@ -41,9 +43,10 @@ pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version, VersionRef};
 pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
-pub use enrollment::{Enrollment, EnrollmentToken, TokenNote};
+pub use enrollment::{Enrollment, EnrollmentToken};
 pub use group::{Assignment, Group, Pace};
 pub use health::Health;
+pub use idempotency::IdempotencyRow;
 pub use interner::StringInterner;
 pub use join_token::JoinToken;
 pub use last_backup::LastBackup;
@@ -61,4 +64,4 @@ pub use rollout_record::{
 };
 pub use silence::Silence;
 pub use token::{Role, Token};
-pub use variables::{GroupVariables, Rendering, Variables};
+pub use variables::{Rendering, Variables};

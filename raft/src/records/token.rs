@@ -48,4 +48,8 @@ pub struct Token {
     pub created_ms: u64,
     /// Deadline time at which the token expires; `None` for never.
     pub expires_at_ms: Option<u64>,
+    /// The same deadline as wall time, for display.
+    pub expires_wall_ms: Option<u64>,
+    /// The actor that created the token; set by `apply`. It is `None` for tokens that nodes create themselves.
+    pub created_by: Option<Arc<str>>,
 }

@@ -10,15 +10,6 @@ use crate::ids::ConfigHash;
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
-/// The variables of a group. The row does not exist if it would be empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupVariables {
-    /// The values for the assigned version and for later assignments.
-    pub values: Variables,
-    /// The renderings of the group's next, settled and previous versions. A version without variables has none.
-    pub renderings: Vec<Rendering>,
-}
-
 /// The inputs from which any node can recompute a rendered version. The rendered files are not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendering {

@@ -59,6 +59,8 @@ pub fn renew(
         hash: hash(&secret),
         created_ms: wall_ms,
         expires_at_ms: None,
+        expires_wall_ms: None,
+        created_by: None,
     }))
 }
 

@@ -35,28 +35,19 @@ pub fn export(
         Some(chunk) => write_chunk(chunk),
         None => Ok(()),
     };
-    for key in fleet.row_keys() {
-        let (RowKey::BodyMeta(hash), Some(Row::BodyMeta(meta))) = (&key, fleet.row(&key)) else {
-            continue;
-        };
-        if meta.references == 0 {
-            continue;
-        }
+    for (hash, meta) in fleet.bodies().filter(|(_, meta)| meta.references > 0) {
         for part in 0..meta.parts {
-            let key = RowKey::BodyPart(*hash, part);
+            let key = RowKey::BodyPart(hash, part);
             let row = read(&key)?.ok_or_else(|| io::Error::other(BodyRemoved))?;
             write_row(&key, &row)?;
         }
     }
     let audit_head = write_audit_records(fleet.audit(), &mut read, &mut write_row)?;
-    for key in fleet.row_keys() {
-        match fleet.row(&key) {
-            Some(Row::BodyMeta(meta)) if meta.references == 0 => {}
-            Some(Row::AuditHead(_)) => {
-                write_row(&key, &Row::AuditHead(Arc::new(audit_head.clone())))?;
-            }
-            Some(row) => write_row(&key, &row)?,
-            None => {}
+    for (key, row) in fleet.rows() {
+        if key == RowKey::AuditHead {
+            write_row(&key, &Row::AuditHead(Arc::new(audit_head.clone())))?;
+        } else if !matches!(&row, Row::BodyMeta(meta) if meta.references == 0) {
+            write_row(&key, &row)?;
         }
     }
     write_chunk(writer.end()?)

@@ -181,14 +181,15 @@ pub enum BackupError {
     },
 }
 
-/// The display name and the number of rows of each kind. The first byte of a row's key identifies its kind.
+/// The display name and the number of rows of each kind, by the number of the kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct RowCounts(BTreeMap<u8, (&'static str, u64)>);
 
 impl RowCounts {
-    fn add(&mut self, key: &RowKey, key_bytes: &[u8]) {
-        let kind = key_bytes.first().copied().unwrap_or_default();
-        self.0.entry(kind).or_insert((kind_name(key), 0)).1 += 1;
+    fn add(&mut self, key: &RowKey) {
+        // A summary calls the row with the fleet's identity its head.
+        let name = if *key == RowKey::Meta { "head" } else { key.kind().name };
+        self.0.entry(key.kind().number).or_insert((name, 0)).1 += 1;
     }
 
     fn by_key_prefix(&self) -> Vec<(u8, u64)> {
@@ -198,43 +199,5 @@ impl RowCounts {
 
     fn by_name(&self) -> Vec<(&'static str, u64)> {
         self.0.values().copied().collect()
-    }
-}
-
-/// Returns the display name of a kind of row.
-fn kind_name(key: &RowKey) -> &'static str {
-    match key {
-        RowKey::Meta => "head",
-        RowKey::Node(_) => "nodes",
-        RowKey::Agent(_) => "agents",
-        RowKey::Configuration(_) => "configurations",
-        RowKey::BodyMeta(_) => "bodies",
-        RowKey::BodyPart(..) => "body_parts",
-        RowKey::Group(_) => "groups",
-        RowKey::Dispatch(_) => "dispatches",
-        RowKey::Delivery(..) => "deliveries",
-        RowKey::Token(_) => "tokens",
-        RowKey::Idempotency(_) => "idempotency_keys",
-        RowKey::AuditHead => "audit_head",
-        RowKey::Audit(_) => "audit_records",
-        RowKey::LastBackup => "last_backup",
-        RowKey::Downtime => "downtime",
-        RowKey::Rollout(_) => "rollouts",
-        RowKey::RolloutRules => "rollout_rules",
-        RowKey::EnrollmentToken(_) => "enrollment_tokens",
-        RowKey::Enrollment(_) => "enrollments",
-        RowKey::BrowserSessions(_) => "browser_sessions",
-        RowKey::Regions => "regions",
-        RowKey::TokenNote(_) => "token_notes",
-        RowKey::Liveness(_) => "liveness",
-        RowKey::Lease(_) => "leases",
-        RowKey::Peer(_) => "peers",
-        RowKey::JoinToken(_) => "join_tokens",
-        RowKey::ClusterHead => "cluster_head",
-        RowKey::MemberNote(_) => "member_notes",
-        RowKey::LogProgress => "log_progress",
-        RowKey::Silence(_) => "silences",
-        RowKey::Variables(_) => "variables",
-        RowKey::RolloutRecord(_) => "rollout_records",
     }
 }

@@ -105,7 +105,7 @@ impl<R: Read> Reader<R> {
             return Err(damaged(offset, &message));
         };
         let row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
-        self.counts.add(&key, &stored.key);
+        self.counts.add(&key);
         Ok((key, row))
     }
 

@@ -44,7 +44,7 @@ fn read(bytes: &[u8]) -> Result<(Vec<(RowKey, Row)>, Summary), BackupError> {
 fn row() -> impl Strategy<Value = (RowKey, Row)> {
     let part = (any::<u8>(), any::<u16>(), 0..300_000_usize).prop_map(|(hash, part, bytes)| {
         let key = RowKey::BodyPart(ConfigHash([hash; 32]), part);
-        (key, Row::BodyPart(vec![hash; bytes].into()))
+        (key, Row::BodyPart(Arc::new(vec![hash; bytes].into())))
     });
     let meta = any::<u64>().prop_map(|time_ms| {
         let meta = FleetMeta { time_ms, ..FleetMeta::default() };
@@ -60,7 +60,7 @@ fn row() -> impl Strategy<Value = (RowKey, Row)> {
 fn sample_rows() -> Vec<(RowKey, Row)> {
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let part = RowKey::BodyPart(ConfigHash([1; 32]), 0);
-    vec![(RowKey::Meta, meta), (part, Row::BodyPart(vec![9; 40].into()))]
+    vec![(RowKey::Meta, meta), (part, Row::BodyPart(Arc::new(vec![9; 40].into())))]
 }
 
 proptest! {
@@ -140,7 +140,7 @@ fn a_backup_of_the_retired_format_is_refused_with_the_way_across() {
 fn swapped_chunks_are_detected() {
     let part = |part| {
         let key = RowKey::BodyPart(ConfigHash([1; 32]), part);
-        (key, Row::BodyPart(vec![9; 200_000].into()))
+        (key, Row::BodyPart(Arc::new(vec![9; 200_000].into())))
     };
     let (mut writer, mut bytes) = Writer::begin(&header()).unwrap();
     let mut chunks = Vec::new();

@@ -41,7 +41,7 @@ impl Writer {
     pub fn row(&mut self, key: &RowKey, row: &Row) -> io::Result<Option<Vec<u8>>> {
         let row = Bytes::from(encode(EnvelopeKind::Row, row)?);
         let key_bytes = Bytes::from(key.to_bytes());
-        self.counts.add(key, &key_bytes);
+        self.counts.add(key);
         let bytes = key_bytes.len() + row.len();
         let is_full = !self.pending.is_empty() && self.pending_bytes + bytes > CHUNK_BYTES;
         let chunk = if is_full { Some(self.finish_chunk()?) } else { None };

@@ -1,6 +1,6 @@
 //! The keys under which rows are stored.
 
-use ampora_raft::rows::RowKey;
+use ampora_raft::rows::{RowKey, RowKind};
 
 use super::ROWS_PREFIX;
 
@@ -21,12 +21,12 @@ pub(super) fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
 ///
 /// `prefix` is the key prefix of a generation, and `end` is a key after all of its rows.
 pub(super) fn in_memory_ranges(prefix: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let kind_start = |kind: u8| [prefix, &[kind]].concat();
+    let kind_start = |number: u8| [prefix, &[number]].concat();
     let mut ranges = Vec::new();
     let mut first = prefix.to_vec();
-    for disk_only_kind in RowKey::DISK_ONLY_KINDS {
-        ranges.push((first, kind_start(disk_only_kind)));
-        first = kind_start(disk_only_kind + 1);
+    for kind in RowKind::ALL.iter().filter(|kind| kind.is_disk_only) {
+        ranges.push((first, kind_start(kind.number)));
+        first = kind_start(kind.number + 1);
     }
     ranges.push((first, end));
     ranges

@@ -96,7 +96,7 @@ fn many_large_rows_are_written_in_several_batches() {
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }
     }
-    let keys: Vec<_> = fixture.fleet.row_keys().collect();
+    let keys: Vec<_> = fixture.fleet.rows().map(|(key, _)| key).collect();
     for key in &keys {
         fixture.stage(vec![key.clone()], Vec::new());
     }
@@ -111,7 +111,7 @@ fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let mut fixture = start_fixture(&kv, ignore_errors());
     let (hash, applied) = fixture.apply_body(7);
     let key = RowKey::BodyPart(hash, 0);
-    let expected_row = || Some(Row::BodyPart(vec![7; 100].into()));
+    let expected_row = || Some(Row::BodyPart(Arc::new(vec![7; 100].into())));
     fixture.stage(applied.dirty, applied.puts);
     assert_eq!(fixture.rows.read(&key).unwrap(), expected_row());
     fixture.wait_until_written();
@@ -147,7 +147,7 @@ fn waiting_rows_are_bounded() {
     while !fixture.rows.is_overloaded() {
         assert_eq!(fixture.rows.backlog_percent() >= 50, parts >= 128);
         let key = RowKey::BodyPart(ConfigHash([1; 32]), parts);
-        fixture.stage(Vec::new(), vec![(key, Some(Row::BodyPart(part.clone())))]);
+        fixture.stage(Vec::new(), vec![(key, Some(Row::BodyPart(Arc::new(part.clone()))))]);
         parts += 1;
         assert!(parts < 1_000, "the number of waiting rows has no limit");
     }
@@ -161,7 +161,7 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let (_, applied) = fixture.apply_body(1);
     fixture.stage(applied.dirty, applied.puts);
     fixture.wait_until_written();
-    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).unwrap();
+    let row = encode(EnvelopeKind::Row, &Row::BodyPart(Arc::new(vec![1].into()))).unwrap();
     let mut ops = Vec::new();
     parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).unwrap();
     kv.batch(ops).unwrap();

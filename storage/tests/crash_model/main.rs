@@ -166,15 +166,11 @@ async fn check_guarantees(
 
 /// Checks that every uploaded part of a configuration body is stored unchanged.
 fn check_bodies(node: &Node) {
-    for key in node.fleet.row_keys() {
-        let RowKey::BodyMeta(hash) = key else {
-            continue;
-        };
-        let meta = node.fleet.body(&hash).unwrap();
+    for (hash, meta) in node.fleet.bodies() {
         // `present` has one bit for each uploaded part.
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
             let row = node.rows.read(&RowKey::BodyPart(hash, part)).unwrap();
-            assert_eq!(row, Some(Row::BodyPart(entries::part(hash, part).into())));
+            assert_eq!(row, Some(Row::BodyPart(Arc::new(entries::part(hash, part).into()))));
         }
     }
 }
@@ -260,12 +256,12 @@ async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
     for entry_index in node.applied + 1..=index {
         fleet.apply(entry_index, &entries::entry(rng, &fleet.clone()));
     }
-    let mut rows: Vec<_> = fleet.row_keys().filter_map(|key| Some((key.clone(), fleet.row(&key)?))).collect();
+    let mut rows: Vec<_> = fleet.rows().collect();
     for (key, row) in rows.clone() {
         if let (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) = (key, row) {
             let present = (0..meta.parts).filter(|part| meta.present >> part & 1 == 1);
             rows.extend(present.map(|part| {
-                let bytes = entries::part(hash, part).into();
+                let bytes = Arc::new(entries::part(hash, part).into());
                 (RowKey::BodyPart(hash, part), Row::BodyPart(bytes))
             }));
         }

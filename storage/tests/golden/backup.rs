@@ -28,7 +28,8 @@ fn the_backup_format_is_unchanged() {
     };
     let meta = FleetMeta { lineage: 7, ..FleetMeta::default() };
     let part = RowKey::BodyPart(proposals::hash(3), 1);
-    let mut rows = vec![(RowKey::Meta, Row::Meta(Arc::new(meta))), (part, Row::BodyPart(vec![1, 2, 3].into()))];
+    let mut rows =
+        vec![(RowKey::Meta, Row::Meta(Arc::new(meta))), (part, Row::BodyPart(Arc::new(vec![1, 2, 3].into())))];
     let peer = proposals::cluster::peer(2);
     rows.push((RowKey::Peer(peer.id), Row::Peer(Arc::new(peer))));
     let demoted = Row::MemberNote(Arc::new(MemberNote::Demoted));

@@ -92,6 +92,8 @@ pub(crate) fn token(role: Role) -> Token {
         hash: [5; 32],
         created_ms: 1,
         expires_at_ms: (role != Role::Admin).then_some(2),
+        expires_wall_ms: Some(7),
+        created_by: Some("admin".into()),
     }
 }
 

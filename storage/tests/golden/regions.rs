@@ -5,8 +5,9 @@ use std::sync::Arc;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, RegionRejection};
 use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep, Rendered, RolloutCommand, StartRollout};
+use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::rows::Row;
 
 fn roster() -> Roster {
     Roster { lineage: u128::MAX - 1, index: 300, keys: vec![[1; 32], [2; 32]], addresses: vec!["eu:4322".into()] }

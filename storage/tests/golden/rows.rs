@@ -12,7 +12,7 @@ use ampora_raft::fleet::sizes::record_bytes;
 use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
-use ampora_raft::rows::{IdempotencyRow, Row, RowKey};
+use ampora_raft::rows::{Row, RowKey, RowKind};
 use ampora_storage::codec::{EnvelopeKind, encode};
 
 use super::proposals::{REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid};
@@ -21,113 +21,9 @@ use super::{check_bytes, check_coverage, check_round_trip};
 const ROWS_FILE: &str = "rows.txt";
 const KEYS_FILE: &str = "keys.txt";
 
-const KINDS: &[&str] = &[
-    "meta",
-    "node",
-    "agent",
-    "configuration",
-    "body_meta",
-    "body_part",
-    "group",
-    "dispatch",
-    "delivery",
-    "token",
-    "idempotency",
-    "audit_head",
-    "audit",
-    "downtime",
-    "rollout",
-    "rollout_rules",
-    "enrollment_token",
-    "enrollment",
-    "token_note",
-    "browser_sessions",
-    "liveness",
-    "lease",
-    "peer",
-    "join_token",
-    "cluster_head",
-    "last_backup",
-    "member_note",
-    "log_progress",
-    "silence",
-    "variables",
-    "regions",
-    "rollout_record",
-];
-
-fn kind(row: &Row) -> &'static str {
-    match row {
-        Row::Meta(_) => "meta",
-        Row::Node(_) => "node",
-        Row::Agent(_) => "agent",
-        Row::Configuration(_) => "configuration",
-        Row::BodyMeta(_) => "body_meta",
-        Row::BodyPart(_) => "body_part",
-        Row::Group(_) => "group",
-        Row::Dispatch(_) => "dispatch",
-        Row::Delivery(_) => "delivery",
-        Row::Token(_) => "token",
-        Row::Idempotency(_) => "idempotency",
-        Row::AuditHead(_) => "audit_head",
-        Row::Audit(_) => "audit",
-        Row::Downtime(_) => "downtime",
-        Row::Rollout(_) => "rollout",
-        Row::RolloutRules(_) => "rollout_rules",
-        Row::EnrollmentToken(_) => "enrollment_token",
-        Row::Enrollment(_) => "enrollment",
-        Row::BrowserSessions(_) => "browser_sessions",
-        Row::TokenNote(_) => "token_note",
-        Row::Liveness(_) => "liveness",
-        Row::Lease(_) => "lease",
-        Row::Peer(_) => "peer",
-        Row::JoinToken(_) => "join_token",
-        Row::ClusterHead(_) => "cluster_head",
-        Row::LastBackup(_) => "last_backup",
-        Row::MemberNote(_) => "member_note",
-        Row::LogProgress(_) => "log_progress",
-        Row::Silence(_) => "silence",
-        Row::Variables(_) => "variables",
-        Row::Regions(_) => "regions",
-        Row::RolloutRecord(_) => "rollout_record",
-    }
-}
-
-fn kind_of_key(key: &RowKey) -> &'static str {
-    match key {
-        RowKey::Meta => "meta",
-        RowKey::Node(_) => "node",
-        RowKey::Agent(_) => "agent",
-        RowKey::Configuration(_) => "configuration",
-        RowKey::BodyMeta(_) => "body_meta",
-        RowKey::BodyPart(..) => "body_part",
-        RowKey::Group(_) => "group",
-        RowKey::Dispatch(_) => "dispatch",
-        RowKey::Delivery(..) => "delivery",
-        RowKey::Token(_) => "token",
-        RowKey::Idempotency(_) => "idempotency",
-        RowKey::AuditHead => "audit_head",
-        RowKey::Audit(_) => "audit",
-        RowKey::Downtime => "downtime",
-        RowKey::Rollout(_) => "rollout",
-        RowKey::RolloutRules => "rollout_rules",
-        RowKey::EnrollmentToken(_) => "enrollment_token",
-        RowKey::Enrollment(_) => "enrollment",
-        RowKey::BrowserSessions(_) => "browser_sessions",
-        RowKey::TokenNote(_) => "token_note",
-        RowKey::Liveness(_) => "liveness",
-        RowKey::Lease(_) => "lease",
-        RowKey::Peer(_) => "peer",
-        RowKey::JoinToken(_) => "join_token",
-        RowKey::ClusterHead => "cluster_head",
-        RowKey::LastBackup => "last_backup",
-        RowKey::MemberNote(_) => "member_note",
-        RowKey::LogProgress => "log_progress",
-        RowKey::Silence(_) => "silence",
-        RowKey::Variables(_) => "variables",
-        RowKey::Regions => "regions",
-        RowKey::RolloutRecord(_) => "rollout_record",
-    }
+/// Returns the names of all tables.
+fn kinds() -> Vec<&'static str> {
+    RowKind::ALL.iter().map(|kind| kind.name).collect()
 }
 
 pub(crate) fn agents() -> Vec<AgentRecord> {
@@ -183,6 +79,8 @@ fn group(pace: Pace) -> Arc<Group> {
             threshold: 1 << 60,
         }),
         pace,
+        variables: super::variables::values("oslo"),
+        renderings: vec![super::variables::rendering()],
         revision: 12,
         changed_ms: 13,
         changed_by: "admin".into(),
@@ -295,7 +193,7 @@ fn rows() -> Vec<Row> {
             staged_ms: 2,
             staged_index: 3,
         })),
-        Row::BodyPart(vec![1, 2, 3].into()),
+        Row::BodyPart(Arc::new(vec![1, 2, 3].into())),
     ];
     rows.extend(agents().into_iter().map(Arc::new).map(Row::Agent));
     rows.extend([Pace::SlowStart, Pace::AllAtOnce].map(|pace| Row::Group(group(pace))));
@@ -311,7 +209,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Audit(Arc::new(audit::record(5))));
     rows.push(Row::Downtime(Arc::new(Downtime { total_ms: 3_600_000, wall_ms: 1_700_000_000_000, at_ms: 5_000 })));
     rows.extend(rollouts::group_states_and_rules());
-    rows.push(Row::LastBackup(super::last_backup::RECORD));
+    rows.push(Row::LastBackup(Arc::new(super::last_backup::RECORD)));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
@@ -339,13 +237,13 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
 fn the_format_of_rows_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for row in rows() {
-        let kind = kind(&row);
+        let kind = row.kind().name;
         let same_kind = names.iter().filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same_kind.count());
         check_round_trip(ROWS_FILE, &name, EnvelopeKind::Row, &row);
         names.push(name);
     }
-    check_coverage(ROWS_FILE, KINDS, &names);
+    check_coverage(ROWS_FILE, &kinds(), &names);
 }
 
 #[test]
@@ -379,7 +277,6 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::EnrollmentToken("id".into()),
         RowKey::Enrollment(uid(7)),
         RowKey::BrowserSessions("id".into()),
-        RowKey::TokenNote("id".into()),
         RowKey::Liveness(NodeId(261)),
         RowKey::Lease("rollout".into()),
         RowKey::Peer(NodeId(262)),
@@ -389,16 +286,15 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::MemberNote(NodeId(263)),
         RowKey::LogProgress,
         RowKey::Silence(uid(8)),
-        RowKey::Variables("edge".into()),
         RowKey::Regions,
         RowKey::RolloutRecord(RolloutId(264)),
     ];
     let mut names = Vec::new();
     for key in keys {
-        let name = kind_of_key(&key).to_owned();
+        let name = key.kind().name.to_owned();
         check_bytes(KEYS_FILE, &name, &key.to_bytes());
         assert_eq!(RowKey::from_bytes(&key.to_bytes()), Some(key));
         names.push(name);
     }
-    check_coverage(KEYS_FILE, KINDS, &names);
+    check_coverage(KEYS_FILE, &kinds(), &names);
 }

@@ -6,7 +6,7 @@ use ampora_raft::ids::{InstanceUid, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::rows::Row;
 use ampora_raft::selector::Selector;
 
 const ID: RolloutId = RolloutId(300);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
-use ampora_raft::records::{GroupVariables, Rendering, Variables};
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::records::{IdempotencyRow, Rendering, Variables};
+use ampora_raft::rows::Row;
 
-fn values(site: &str) -> Variables {
+pub(crate) fn values(site: &str) -> Variables {
     Variables::from([("rate".into(), "".into()), ("site".into(), site.into())])
 }
 
@@ -30,15 +30,11 @@ pub(crate) fn proposal() -> Proposal {
     Proposal::PutGroup(PutGroup { rendered: Some(Box::new(rendered)), ..group })
 }
 
-pub(crate) fn rows() -> [Row; 2] {
-    let rendering = Rendering { hash: ConfigHash([2; 32]), template: ConfigHash([1; 32]), values: values("rome") };
-    [
-        Row::Variables(Arc::new(GroupVariables { values: values("oslo"), renderings: vec![rendering] })),
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [1; 32],
-            outcome: Outcome::Rejected(Rejection::RenderingOutdated("edge".into())),
-            index: 2,
-            at_ms: 3,
-        })),
-    ]
+pub(crate) fn rendering() -> Rendering {
+    Rendering { hash: ConfigHash([2; 32]), template: ConfigHash([1; 32]), values: values("rome") }
+}
+
+pub(crate) fn rows() -> [Row; 1] {
+    let outcome = Outcome::Rejected(Rejection::RenderingOutdated("edge".into()));
+    [Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 }))]
 }

@@ -1,8 +1,6 @@
 //! `NoteSilence`: records which connected agents have stopped sending messages, so that every node reports the same
 //! state for them.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
@@ -14,7 +12,6 @@ use crate::ids::{Fence, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AgentRecord, Silence};
-use crate::rows::RowKey;
 
 /// Records that agents fell silent, or are no longer silent. At most [`crate::fleet::limits::OPS_MAX`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,12 +52,11 @@ impl Command for NoteSilence {
             let recorded_fence = fleet.silences.get(&uid).map(|silence| silence.fence);
             match note {
                 SilenceNote::Silent(silence) if fleet.valid_fence(uid) == Some(silence.fence) => {
-                    fleet.silences.insert_cow(uid, Arc::new(silence))
+                    fleet.silences.put(cx, uid, silence)
                 }
-                SilenceNote::Ended(fence) if recorded_fence == Some(fence) => fleet.silences.remove_cow(&uid),
+                SilenceNote::Ended(fence) if recorded_fence == Some(fence) => fleet.silences.remove(cx, &uid),
                 SilenceNote::Silent(_) | SilenceNote::Ended(_) => continue,
             };
-            cx.dirty(RowKey::Silence(uid));
             cx.effect(Effect::AgentChanged { uid, may_change_group: false });
         }
         Ok(Outcome::Done)
@@ -81,7 +77,7 @@ impl Fleet {
 
     /// Iterates over all recorded silences, including those of sessions that have ended.
     pub fn silences(&self) -> impl Iterator<Item = (InstanceUid, Silence)> {
-        (&self.silences).into_iter().map(|(uid, silence)| (*uid, **silence))
+        self.silences.iter().map(|(uid, silence)| (*uid, **silence))
     }
 
     /// Returns the fence of the agent's session, if a live node owns it.

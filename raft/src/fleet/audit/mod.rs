@@ -23,7 +23,6 @@ use super::Fleet;
 use super::context::Context;
 use super::limits::AUDIT_RECORDS_MAX;
 use crate::records::{AuditHead, AuditRecord};
-use crate::rows::{Row, RowKey};
 
 /// A change as reported by the function that applies a proposal.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ pub(super) struct AuditedChange {
 impl Fleet {
     /// The head of the audit chain.
     pub fn audit(&self) -> &AuditHead {
-        &self.audit
+        &self.audit_head
     }
 
     /// Appends the record of the change that was reported with `cx.audit`, if an operator made the proposal.
@@ -59,7 +58,7 @@ impl Fleet {
         from: Arc<str>,
         change: AuditedChange,
     ) {
-        let mut head = (*self.audit).clone();
+        let mut head = (*self.audit_head).clone();
         head.last = head.last.saturating_add(1);
         let mut record = AuditRecord {
             seq: head.last,
@@ -79,11 +78,11 @@ impl Fleet {
         record.hash = record.digest();
         head.hash = record.hash;
         head.first = head.first.max(1);
-        cx.put(RowKey::Audit(record.seq), Some(Row::Audit(record.into())));
+        self.audit_records.put(cx, record.seq, record);
         if head.last - head.first >= AUDIT_RECORDS_MAX {
-            cx.put(RowKey::Audit(head.first), None);
+            self.audit_records.remove(cx, head.first);
             head.first += 1;
         }
-        self.put_audit_head(cx, head);
+        self.audit_head.set(cx, head);
     }
 }

@@ -8,7 +8,6 @@ use crate::fleet::limits::AUDIT_TRIM_MAX;
 use crate::fleet::sizes::NUMBER;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::rows::RowKey;
 
 /// Drops the oldest audit records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +34,7 @@ impl Command for TrimAudit {
     /// Removes `count` records, starting with `first`. Does nothing if they have already been removed.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         let Self { first, count } = *self;
-        let mut head = (*fleet.audit).clone();
+        let mut head = (*fleet.audit_head).clone();
         if head.last == 0 || head.first != first {
             return Ok(Outcome::Done);
         }
@@ -45,10 +44,10 @@ impl Command for TrimAudit {
             return Ok(Outcome::Done);
         }
         for seq in first..first + count {
-            cx.put(RowKey::Audit(seq), None);
+            fleet.audit_records.remove(cx, seq);
         }
         head.first += count;
-        fleet.put_audit_head(cx, head);
+        fleet.audit_head.set(cx, head);
         Ok(Outcome::Done)
     }
 }

@@ -13,7 +13,6 @@ use crate::fleet::sizes::{NUMBER, text_bytes};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::LastBackup;
-use crate::rows::RowKey;
 
 /// Records that a scheduled backup was stored under this name. The name has at most 128 bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +39,7 @@ impl Command for NoteBackup {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         let Self { ref name, backup } = *self;
         check_length(name, KEY_BYTES_MAX, "name of a backup")?;
-        fleet.last_backup = Some(backup);
-        cx.dirty(RowKey::LastBackup);
+        fleet.last_backup.set(cx, backup);
         let after = Json::object([("index", Json::from(backup.index))]);
         fleet.record_event(cx, "backup", ("backup.save", name), after);
         Ok(Outcome::Done)
@@ -52,6 +50,6 @@ impl Fleet {
     /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
     /// cluster was stopped.
     pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
-        Some(self.deadline_ms(fleet_ms).saturating_sub(self.last_backup?.taken_ms))
+        (!self.last_backup.is_default()).then(|| self.deadline_ms(fleet_ms).saturating_sub(self.last_backup.taken_ms))
     }
 }

@@ -6,7 +6,7 @@
 //! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
 //! - All sessions become invalid, and every agent is asked for its full state.
 //! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
-//! - Peers, leases, join tokens, invitations and browser sessions are removed.
+//! - Invitations are removed, and so are the rows of the tables that are declared with `on_restore: clear`.
 
 use std::sync::Arc;
 
@@ -17,8 +17,7 @@ use crate::fleet::{Applied, Fleet};
 use crate::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Initialize, Origin, Proposal};
-use crate::records::{Action, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released};
-use crate::rows::RowKey;
+use crate::records::{Action, ClusterHead, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released};
 
 /// The amount that a restore adds to fences, epochs and the next node id. It exceeds the number of values that the
 /// old cluster can have assigned since the backup.
@@ -46,7 +45,7 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(restore, ("restore", "cluster.restore"), Self::reset_membership)
+        self.start_new_cluster(restore, ("restore", "cluster.restore"), Self::reset_tables)
     }
 
     /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
@@ -60,9 +59,9 @@ impl Fleet {
             for node in others {
                 fleet.retire_node(cx, node);
             }
-            fleet.drop_member_note(cx, restore.node);
+            fleet.member_notes.remove(cx, &restore.node);
             let kept = (fleet.peers.clone(), fleet.member_notes.clone());
-            fleet.reset_membership(cx);
+            fleet.reset_tables(cx);
             (fleet.peers, fleet.member_notes) = kept;
         })
     }
@@ -71,7 +70,7 @@ impl Fleet {
         &mut self,
         restore: &Restore,
         (actor, action): (&str, &'static str),
-        reset_members: impl FnOnce(&mut Self, &mut Context<'_>),
+        reset: impl FnOnce(&mut Self, &mut Context<'_>),
     ) -> Applied {
         let entry = Entry {
             time_ms: self.meta.time_ms,
@@ -89,12 +88,8 @@ impl Fleet {
         cx.audit(action, &restore.source, before, after);
         self.start_lineage(restore.lineage);
         self.end_node_epochs(&mut cx);
-        reset_members(self, &mut cx);
-        if self.last_backup.take().is_some() {
-            cx.dirty(RowKey::LastBackup);
-        }
+        reset(self, &mut cx);
         self.remove_other_node_tokens(&mut cx, restore.node);
-        self.end_all_browser_sessions(&mut cx);
         self.end_invitations(&mut cx);
         self.end_agent_sessions(&mut cx, restore.backup_ms);
         self.end_uncertain_deliveries(&mut cx);
@@ -119,19 +114,16 @@ impl Fleet {
         }
     }
 
-    /// Removes the peers and leases. The ids of future nodes are higher than any that the old cluster can have
-    /// assigned.
-    ///
-    /// The backup of a standalone node may contain no rows about membership. In that case, none are created.
-    fn reset_membership(&mut self, cx: &mut Context<'_>) {
-        let mut head = (*self.head).clone();
-        head.next_node = self.next_node_id().saturating_add(RESTORE_OFFSET);
-        head.floor_ms = 0;
-        let had_cluster_rows = self.cluster_keys().next().is_some();
-        self.remove_cluster_rows(cx);
-        if had_cluster_rows {
-            self.put_cluster_head(cx, head);
+    /// Clears the tables that belong to the old cluster. The ids of future nodes are higher than any that the old
+    /// cluster can have assigned, unless the backup is of a standalone node without rows about membership.
+    fn reset_tables(&mut self, cx: &mut Context<'_>) {
+        let lengths =
+            [self.liveness.len(), self.leases.len(), self.peers.len(), self.join_tokens.len(), self.member_notes.len()];
+        if lengths != [0; 5] || !self.cluster_head.is_default() || !self.log_progress.is_default() {
+            let next_node = self.next_node_id().saturating_add(RESTORE_OFFSET);
+            self.cluster_head.set(cx, ClusterHead { next_node, floor_ms: 0, ..(*self.cluster_head).clone() });
         }
+        self.clear_for_restore(cx);
     }
 
     /// Ends all sessions and clears the sequence numbers, because the agents may have sent further messages to the old

@@ -48,7 +48,7 @@ impl Command for CreateJoinToken {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
         if let Some(expired) = expired {
-            fleet.remove_join_token(cx, &expired);
+            fleet.join_tokens.remove(cx, &expired);
         }
         let token = JoinToken { created_by: Arc::clone(cx.actor), redeemed: Vec::new(), ..new_token.clone() };
         let after = Json::from(&token);

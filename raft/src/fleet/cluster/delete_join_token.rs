@@ -38,7 +38,7 @@ impl Command for DeleteJoinToken {
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
         cx.audit("join_token.delete", id, before, Json::Null);
-        fleet.remove_join_token(cx, id);
+        fleet.join_tokens.remove(cx, id);
         Ok(Outcome::Done)
     }
 }

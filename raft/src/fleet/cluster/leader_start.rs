@@ -31,9 +31,9 @@ impl Command for LeaderStart {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         let grace_ms = self.grace_ms;
-        let mut head = (*fleet.head).clone();
+        let mut head = (*fleet.cluster_head).clone();
         head.floor_ms = head.floor_ms.max(cx.time_ms.saturating_add(grace_ms));
-        fleet.put_cluster_head(cx, head);
+        fleet.cluster_head.set(cx, head);
         Ok(Outcome::Done)
     }
 }

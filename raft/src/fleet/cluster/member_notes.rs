@@ -13,7 +13,7 @@ impl Fleet {
     /// Iterates over the nodes that an operator demoted, sorted by id. They may still be voters until the leader has
     /// changed the membership.
     pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
-        let notes = (&self.member_notes).into_iter();
+        let notes = self.member_notes.iter();
         notes.filter(|(_, note)| ***note == MemberNote::Demoted).map(|(node, _)| *node)
     }
 
@@ -25,7 +25,7 @@ impl Fleet {
 
     /// Iterates over the last [`crate::fleet::limits::REMOVED_MAX`] removed nodes with their keys, sorted by id.
     pub fn removed_peers(&self) -> impl Iterator<Item = (NodeId, [u8; 32])> {
-        let notes = (&self.member_notes).into_iter();
+        let notes = self.member_notes.iter();
         notes.filter_map(|(node, note)| match **note {
             MemberNote::Removed { key, .. } => Some((*node, key)),
             MemberNote::Demoted => None,
@@ -39,37 +39,21 @@ impl Fleet {
         last.filter(|_| self.peer_with_key(key).is_none())
     }
 
-    pub(in crate::fleet) fn put_member_note(&mut self, cx: &mut Context<'_>, node: NodeId, note: MemberNote) {
-        cx.dirty(RowKey::MemberNote(node));
-        self.member_notes.insert_cow(node, Arc::new(note));
-    }
-
-    pub(in crate::fleet) fn drop_member_note(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        if self.member_notes.remove_cow(&node).is_some() {
-            cx.dirty(RowKey::MemberNote(node));
-        }
-    }
-
     /// Records the removal of a node.
     pub(in crate::fleet) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let key = self.peer(node).map(|peer| peer.key);
-        let is_listed = self.head.removed.binary_search(&node).is_ok();
+        let is_listed = self.cluster_head.removed.binary_search(&node).is_ok();
         let Some(key) = key.filter(|_| is_listed) else {
-            self.drop_member_note(cx, node);
+            self.member_notes.remove(cx, &node);
             return;
         };
         let name = self.node(node).map(|record| Arc::clone(&record.name));
         let note = MemberNote::Removed { key, name: name.unwrap_or_default(), removed_ms: cx.wall_ms };
-        self.put_member_note(cx, node, note);
-    }
-
-    pub(in crate::fleet) fn member_note_keys(&self) -> impl Iterator<Item = RowKey> {
-        let notes = (&self.member_notes).into_iter();
-        notes.map(|(node, _)| RowKey::MemberNote(*node))
+        self.member_notes.put(cx, node, note);
     }
 
     pub(in crate::fleet) fn check_member_notes(&self) -> Result<(), LoadError> {
-        for (node, note) in &self.member_notes {
+        for (node, note) in self.member_notes.iter() {
             let is_removed = self.is_removed(*node);
             let is_consistent = match **note {
                 MemberNote::Demoted => !is_removed,

@@ -3,8 +3,6 @@
 //! Fleet time is the cluster's monotonic clock, which stops while there is no leader. Wall time continues, so the next
 //! leader can compare the two clocks to measure this downtime. Fleet time plus all downtime is called deadline time.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
@@ -49,9 +47,7 @@ impl Command for NoteClock {
         }
         let downtime =
             Downtime { total_ms: previous.total_ms.saturating_add(added_ms), wall_ms: self.wall_ms, at_ms: cx.time_ms };
-        if downtime != previous {
-            fleet.put_downtime(cx, Arc::new(downtime));
-        }
+        fleet.downtime.set(cx, downtime);
         Ok(Outcome::Done)
     }
 }

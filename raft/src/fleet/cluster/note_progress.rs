@@ -4,7 +4,6 @@
 //! entries.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +15,6 @@ use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::LogProgress;
-use crate::rows::RowKey;
 
 /// Records which log entries members have confirmed, and compares the state of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +59,7 @@ impl Command for NoteProgress {
                 *highest = (*highest).max((*index).min(cx.index));
             }
         }
-        fleet.put_confirmed(cx, confirmed.into_iter().take(CONFIRMED_MAX).collect());
+        fleet.log_progress.set(cx, LogProgress { confirmed: confirmed.into_iter().take(CONFIRMED_MAX).collect() });
         Ok(Outcome::Done)
     }
 }
@@ -78,13 +76,6 @@ impl Fleet {
     pub(in crate::fleet) fn forget_confirmed(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let mut confirmed = self.log_progress.confirmed.clone();
         confirmed.retain(|(member, _)| *member != node);
-        self.put_confirmed(cx, confirmed);
-    }
-
-    fn put_confirmed(&mut self, cx: &mut Context<'_>, confirmed: Vec<(NodeId, u64)>) {
-        if self.log_progress.confirmed != confirmed {
-            cx.dirty(RowKey::LogProgress);
-            self.log_progress = Arc::new(LogProgress { confirmed });
-        }
+        self.log_progress.set(cx, LogProgress { confirmed });
     }
 }

@@ -81,9 +81,9 @@ impl Command for RedeemJoinToken {
         cx.audit("node.join", &node, Json::Null, after);
         fleet.put_join_token(cx, token);
         fleet.put_peer_record(cx, peer);
-        let mut head = (*fleet.head).clone();
+        let mut head = (*fleet.cluster_head).clone();
         head.next_node = fleet.next_node_id();
-        fleet.put_cluster_head(cx, head);
+        fleet.cluster_head.set(cx, head);
         fleet.append_audit_record(cx);
         Ok(fleet.joined_outcome(node))
     }

@@ -49,7 +49,7 @@ impl Command for RemoveNode {
 impl Fleet {
     /// Removes the rows of a node, and reserves its id.
     pub(in crate::fleet) fn retire_node(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        let mut head = (*self.head).clone();
+        let mut head = (*self.cluster_head).clone();
         head.next_node = self.next_node_id();
         if let Err(index) = head.removed.binary_search(&node) {
             head.removed.insert(index, node);
@@ -58,9 +58,9 @@ impl Fleet {
             let oldest = head.removed.remove(0);
             // Never lower `removed_below`, so that all ids dropped from the list stay reserved.
             head.removed_below = head.removed_below.max(oldest.0);
-            self.drop_member_note(cx, oldest);
+            self.member_notes.remove(cx, &oldest);
         }
-        self.put_cluster_head(cx, head);
+        self.cluster_head.set(cx, head);
         self.record_node_removal(cx, node);
         self.end_leases_after_failure(cx, node);
         self.remove_node_rows(cx, node);

@@ -55,9 +55,9 @@ impl Command for SetMemberRole {
             cx.audit(action, &node, to_json(was_demoted, before), to_json(is_demoted, role));
         }
         if !is_demoted {
-            fleet.drop_member_note(cx, node);
+            fleet.member_notes.remove(cx, &node);
         } else if !was_demoted {
-            fleet.put_member_note(cx, node, MemberNote::Demoted);
+            fleet.member_notes.put(cx, node, MemberNote::Demoted);
         }
         Ok(Outcome::Done)
     }

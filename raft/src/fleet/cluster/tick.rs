@@ -59,7 +59,7 @@ impl Command for Tick {
         }
         fleet.create_missing_leases(cx, ttl_ms);
         // No node is marked dead during the grace period after an election.
-        if cx.time_ms >= fleet.head.floor_ms {
+        if cx.time_ms >= fleet.cluster_head.floor_ms {
             fleet.mark_expired_nodes_dead(cx);
         }
         Ok(Outcome::Ticked { fenced })
@@ -87,7 +87,7 @@ impl Fleet {
             let lease = self.liveness(**node);
             lease.is_none_or(|lease| lease.ttl_ms == 0)
         };
-        let live = (&self.nodes).into_iter().filter(|(_, node)| node.live);
+        let live = self.nodes.iter().filter(|(_, node)| node.live);
         let without_lease: Vec<NodeId> =
             live.map(|(id, _)| id).filter(lacks_lease).take(cx.rows_left()).copied().collect();
         for node in without_lease {
@@ -96,8 +96,7 @@ impl Fleet {
     }
 
     fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
-        let expired =
-            (&self.liveness).into_iter().filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
+        let expired = self.liveness.iter().filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
         let expired: Vec<NodeId> = expired.map(|(node, _)| *node).collect();
         for id in expired {
             let live = self.nodes.get(&id).filter(|node| node.live);

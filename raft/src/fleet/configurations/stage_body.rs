@@ -12,7 +12,6 @@ use crate::ids::ConfigHash;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::BodyMeta;
-use crate::rows::{Row, RowKey};
 
 /// Stores one part of a configuration body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +72,7 @@ impl Command for StageBody {
             .ok_or_else(|| Rejection::TooLarge("body".into()))?;
         body.present |= part_bit;
         fleet.put_body(cx, self.hash, body);
-        cx.put(RowKey::BodyPart(self.hash, self.part), Some(Row::BodyPart(self.bytes.clone())));
+        fleet.body_parts.put(cx, (self.hash, self.part), self.bytes.clone());
         if fleet.derived.staged.len() > STAGED_BODIES_MAX
             && let Some((_, oldest)) = first(&fleet.derived.staged)
         {

@@ -20,11 +20,7 @@ impl Fleet {
     /// `AuditHead`.
     pub fn compute_digest(&self) -> u128 {
         let mut bytes = Vec::new();
-        let rows = self.row_keys().filter_map(|key| {
-            let row = self.row(&key)?;
-            Some((key, row))
-        });
-        rows.map(|(key, row)| row_digest(&mut bytes, &key, &row)).fold(0, u128::wrapping_add)
+        self.rows().map(|(key, row)| row_digest(&mut bytes, &key, &row)).fold(0, u128::wrapping_add)
     }
 }
 

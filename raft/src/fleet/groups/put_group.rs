@@ -149,22 +149,23 @@ impl Fleet {
             priority: priority.unwrap_or(0),
             assignment,
             pace: pace.unwrap_or_default(),
+            variables: self.variables(&request.name).clone(),
+            renderings: Vec::new(),
             revision: old.map_or(cx.index, |group| group.revision),
             changed_ms: old.map_or(cx.wall_ms, |group| group.changed_ms),
             changed_by: old.map_or(cx.actor, |group| &group.changed_by).clone(),
         };
-        let variables = self.variables_after_change(&group, &rollout, rendered);
+        self.update_variables(&mut group, &rollout, rendered);
         let created = stored.is_none();
-        if old == Some(&group) && variables.values == *self.variables(&group.name) {
-            let group = Arc::new(group);
-            return Ok(Outcome::Group { group, created });
+        // Dropping a rendering that is no longer needed is not a change.
+        if let Some(old) = old.filter(|old| **old == Group { renderings: old.renderings.clone(), ..group.clone() }) {
+            return Ok(Outcome::Group { group: Arc::new(old.clone()), created });
         }
         group.revision = cx.index;
         group.changed_ms = cx.wall_ms;
         group.changed_by = Arc::clone(cx.actor);
         let group = Arc::new(group);
-        self.audit_put_group(cx, &group, &variables.values);
-        self.put_variables(cx, &group.name, variables);
+        self.audit_put_group(cx, &group);
         self.put_group_record(cx, Arc::clone(&group));
         if group.assignment.is_some() || self.rollouts.get(&request.name).is_some() {
             self.put_rollout(cx, rollout);

@@ -86,10 +86,10 @@ impl Fleet {
         let old_target = self.target_version(stored).cloned();
         rollout.candidate = None;
         let assignment = settled.map(|settled| Assignment { settled: Some(settled), next: None, threshold: 0 });
-        let group = Group { assignment, ..stored.clone() };
+        let mut group = Group { assignment, ..stored.clone() };
+        self.revert_variables(&mut group);
         let group = self.record_operator_change(cx, action, stored, group);
         self.put_rollout(cx, rollout);
-        self.revert_variables(cx, &group);
         let reason = format!("rolled back by {}", cx.actor);
         let hash = old_target.as_ref().map(|version| version.hash);
         // If there is no open rollout to roll back, the revert is recorded like any other change of the version.

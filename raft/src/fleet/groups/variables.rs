@@ -1,4 +1,4 @@
-//! Stores the variables of groups.
+//! The variables of groups.
 //!
 //! The files of a version may refer to variables. *Rendering* replaces these references with the values of a group. The
 //! unrendered version is called the *template*.
@@ -15,8 +15,7 @@ use crate::fleet::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
 use crate::ids::ConfigHash;
 use crate::outcome::Rejection;
 use crate::proposal::{PutGroup, Rendered};
-use crate::records::{Group, GroupVariables, Rendering, Rollout, Variables, VersionRef};
-use crate::rows::RowKey;
+use crate::records::{Group, Rendering, Rollout, Variables, VersionRef};
 
 /// Checks the number and the total size of a group's variables.
 ///
@@ -34,13 +33,14 @@ impl Fleet {
     /// The variables of a group; empty if the group does not exist.
     pub fn variables(&self, group: &str) -> &Variables {
         static NONE: Variables = Variables::new();
-        self.variables.get(group).map_or(&NONE, |row| &row.values)
+        self.groups.get(group).map_or(&NONE, |group| &group.variables)
     }
 
-    /// Returns the renderings that have this hash and a stored template. Visits every group that has variables.
+    /// Returns the renderings that have this hash and a stored template. Visits every group.
     pub fn renderings(&self, hash: ConfigHash) -> impl Iterator<Item = &Rendering> {
-        let rows = (&self.variables).into_iter();
-        rows.flat_map(|(_, row)| &row.renderings)
+        self.groups
+            .values()
+            .flat_map(|group| &group.renderings)
             .filter(move |rendering| rendering.hash == hash)
             .filter(|rendering| self.body(&rendering.template).is_some_and(|body| body.is_complete()))
     }
@@ -58,7 +58,7 @@ impl Fleet {
     }
 
     fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
-        let mut renderings = self.variables.get(group)?.renderings.iter();
+        let mut renderings = self.groups.get(group)?.renderings.iter();
         let template = self.template_hash_of(version)?;
         renderings.find(|rendering| rendering.hash == version.hash && rendering.template == template)
     }
@@ -81,22 +81,19 @@ impl Fleet {
         }
     }
 
-    /// Returns the variables and renderings to store for a changed group.
+    /// Sets the variables and renderings of a changed group before it is stored.
     ///
     /// Only the renderings of the next, settled and previous versions are kept. No others are needed, because
     /// rollouts and reverts only switch between these versions until the group is changed again.
-    pub(in crate::fleet) fn variables_after_change(
-        &self,
-        group: &Group,
-        rollout: &Rollout,
-        rendered: Option<&Rendered>,
-    ) -> GroupVariables {
-        let values = rendered.map_or(self.variables(&group.name), |rendered| &rendered.values);
+    pub(in crate::fleet) fn update_variables(&self, group: &mut Group, rollout: &Rollout, rendered: Option<&Rendered>) {
+        if let Some(rendered) = rendered {
+            group.variables = rendered.values.clone();
+        }
         let hashes = rendered.and_then(|rendered| rendered.hashes);
         let new_rendering = hashes.filter(|(template, hash)| template != hash).map(|(template, hash)| Rendering {
             hash,
             template,
-            values: values.clone(),
+            values: group.variables.clone(),
         });
         let mut renderings = Vec::from_iter(new_rendering);
         let assignment = group.assignment.iter();
@@ -107,22 +104,20 @@ impl Fleet {
                 .filter(|old| !renderings.iter().any(|new| new.hash == old.hash && new.template == old.template));
             renderings.extend(kept.cloned());
         }
-        GroupVariables { values: values.clone(), renderings }
+        group.renderings = renderings;
     }
 
     /// After a revert, resets the group's variables to the values with which its version was rendered. Otherwise the
     /// next assignment would reuse the values that were just reverted.
-    pub(in crate::fleet) fn revert_variables(&mut self, cx: &mut Context<'_>, group: &Group) {
-        let rendering = group.assigned().and_then(|version| self.rendering_of(&group.name, version));
-        if let Some((rendering, row)) = rendering.zip(self.variables.get(&group.name)) {
-            let row = GroupVariables { values: rendering.values.clone(), renderings: row.renderings.clone() };
-            self.put_variables(cx, &group.name, row);
+    pub(in crate::fleet) fn revert_variables(&self, group: &mut Group) {
+        if let Some(rendering) = group.assigned().and_then(|version| self.rendering_of(&group.name, version)) {
+            group.variables = rendering.values.clone();
         }
     }
 
     /// Audits a group change before it is stored. Values may be secret, so only the variable names are recorded.
-    pub(in crate::fleet) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group, values: &Variables) {
-        let old = self.variables(&group.name);
+    pub(in crate::fleet) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group) {
+        let (old, values) = (self.variables(&group.name), &group.variables);
         let removed = old.keys().filter(|name| !values.contains_key(*name));
         let added_or_updated = values.keys().filter(|name| old.get(*name) != values.get(*name));
         let changed: Vec<&str> = added_or_updated.chain(removed).map(|name| &**name).collect();
@@ -134,10 +129,5 @@ impl Fleet {
         }
         let before = Json::or_null(self.group(&group.name).map(|old| &**old));
         cx.audit("group.put", &group.name, before, after);
-    }
-
-    pub(in crate::fleet) fn variable_row_keys(&self) -> impl Iterator<Item = RowKey> {
-        let rows = (&self.variables).into_iter();
-        rows.map(|(name, _)| RowKey::Variables(Arc::clone(name)))
     }
 }

@@ -12,7 +12,6 @@ use crate::ids::RolloutId;
 use crate::outcome::{Outcome, RegionRejection, Rejection};
 use crate::proposal::{Command, ProposerKind, RolloutCommand, StartRollout};
 use crate::records::{Invitation, Region, Regions, Roster};
-use crate::rows::RowKey;
 
 /// Changes the link to another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +129,7 @@ impl Command for ChangeRegion {
             fleet.cancel_invited_rollouts(cx, &before);
             cx.audit("region.revoke", &self.name, Json::from(&before), Json::Null);
         }
-        fleet.put_regions(cx, regions);
+        fleet.regions.set(cx, regions);
         Ok(Outcome::Done)
     }
 }
@@ -138,12 +137,7 @@ impl Command for ChangeRegion {
 impl Fleet {
     /// Returns the name of this cluster and its regions and invitations.
     pub fn regions(&self) -> &Arc<Regions> {
-        &self.regions
-    }
-
-    /// Returns the content of the `Regions` row. The row does not exist while the record has its default value.
-    pub(in crate::fleet) fn regions_row(&self) -> Option<&Arc<Regions>> {
-        (*self.regions != Regions::default()).then_some(&self.regions)
+        self.regions.shared()
     }
 
     /// Ends all invitations after a restore, because they may have been used or revoked since the backup.
@@ -151,14 +145,7 @@ impl Fleet {
         let mut regions = Regions::clone(&self.regions);
         regions.invitations.clear();
         regions.name.take_if(|_| regions.added.is_empty());
-        self.put_regions(cx, regions);
-    }
-
-    pub(in crate::fleet) fn put_regions(&mut self, cx: &mut Context<'_>, regions: Regions) {
-        if *self.regions != regions {
-            cx.dirty(RowKey::Regions);
-            self.regions = Arc::new(regions);
-        }
+        self.regions.set(cx, regions);
     }
 }
 

@@ -37,7 +37,7 @@ impl Fleet {
         invitation.rollouts.extend(self.open_rollout(&start.group).map(|record| record.id));
         let mut regions = Regions::clone(&self.regions);
         regions.invitations.insert(Arc::clone(name), invitation);
-        self.put_regions(cx, regions);
+        self.regions.set(cx, regions);
         Ok(outcome)
     }
 

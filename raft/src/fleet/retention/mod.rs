@@ -21,6 +21,10 @@ use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 
+/// The maximum number of idempotency keys that one entry removes. A stored outcome can have many parts, and the store
+/// removes all parts of an entry's rows in one batch of limited size.
+const EXPIRED_KEYS_MAX: u32 = 128;
+
 /// The maximum number of rows that one body occupies: its metadata and its parts.
 pub(super) const BODY_ROWS: usize = 1 + BODY_PARTS_MAX as usize;
 
@@ -89,7 +93,7 @@ impl Fleet {
     fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
         let mut count = 0;
         while self.oldest_key_ms().is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms)) {
-            if cx.rows_left() == 0 {
+            if count == EXPIRED_KEYS_MAX {
                 return Outcome::Removed { count, more: true };
             }
             self.drop_oldest_idempotency_key(cx);
@@ -118,7 +122,7 @@ impl Fleet {
     /// Returns the fleet time at which the oldest idempotency key was stored.
     pub fn oldest_key_ms(&self) -> Option<u64> {
         let (_, key) = first(&self.derived.idempotency_order)?;
-        self.idempotency.get(&key).map(|row| row.at_ms)
+        self.idempotency_keys.get(&key).map(|row| row.at_ms)
     }
 
     /// The log index of the oldest uploaded body that no version uses.

@@ -17,7 +17,6 @@ mod stages;
 pub(crate) mod start_rollout;
 pub(crate) mod steer_rollout;
 
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 pub(super) use self::failures::CountedFailure;
@@ -29,7 +28,6 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, RolloutId};
 use crate::mutants::{self, Mutant};
 use crate::records::{Group, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState, VersionRef};
-use crate::rows::RowKey;
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ROLLOUT_ACTOR: &str = "rollout";
@@ -45,8 +43,7 @@ impl Fleet {
 
     /// Iterates over the rollouts, newest first. If `before` is set, only lower ids are included.
     pub fn rollout_records(&self, before: Option<RolloutId>) -> impl Iterator<Item = &Arc<RolloutRecord>> {
-        let to = before.map_or(Unbounded, Excluded);
-        self.rollout_records.range::<RolloutId, _>((Unbounded, to)).rev().map(|(_, record)| record)
+        self.rollout_records.before(before)
     }
 
     /// Returns the open rollout of a group.
@@ -257,19 +254,19 @@ impl Fleet {
     }
 
     pub(super) fn put_rollout_record(&mut self, cx: &mut Context<'_>, record: RolloutRecord) -> Arc<RolloutRecord> {
-        cx.dirty(RowKey::RolloutRecord(record.id));
         cx.effect(Effect::RolloutChanged { rollout: record.id });
         let record = Arc::new(record);
         self.derived.index_rollout_record(&record);
-        self.rollout_records.insert_cow(record.id, Arc::clone(&record));
+        self.rollout_records.put(cx, record.id, Arc::clone(&record));
         record
     }
 
     /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.
     fn drop_old_rollouts(&mut self, cx: &mut Context<'_>) {
         for _ in 0..REMOVALS_MAX.min(cx.rows_left()) {
-            let oldest = (&self.rollout_records)
-                .into_iter()
+            let oldest = self
+                .rollout_records
+                .iter()
                 .find(|(_, record)| !record.is_open())
                 .map(|(id, record)| (*id, record.changed_at_ms));
             let Some((id, ended_ms)) = oldest else {
@@ -279,8 +276,7 @@ impl Fleet {
             if is_within_retention && self.rollout_records.len() <= ROLLOUT_RECORDS_MAX {
                 return;
             }
-            self.rollout_records.remove_cow(&id);
-            cx.dirty(RowKey::RolloutRecord(id));
+            self.rollout_records.remove(cx, &id);
             cx.effect(Effect::RolloutChanged { rollout: id });
         }
     }
@@ -318,8 +314,8 @@ impl Fleet {
 impl super::Derived {
     pub(super) fn index_rollout_record(&mut self, record: &RolloutRecord) {
         if record.is_open() {
-            self.open_rollouts.insert_cow(Arc::clone(&record.group), Arc::new(record.id));
-        } else if self.open_rollouts.get(&record.group).map(|id| **id) == Some(record.id) {
+            self.open_rollouts.insert_cow(Arc::clone(&record.group), record.id);
+        } else if self.open_rollouts.get(&record.group) == Some(&record.id) {
             self.open_rollouts.remove_cow(&record.group);
         }
     }

@@ -31,10 +31,7 @@ impl Command for PutRolloutRules {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let rules = self.rules;
-        if fleet.rollout_rules != Some(rules) {
-            fleet.store_rollout_rules(cx, rules);
-        }
+        fleet.rollout_rules.set(cx, self.rules);
         Ok(Outcome::Done)
     }
 }

@@ -101,10 +101,9 @@ impl Fleet {
             now_ms: (cx.time_ms, cx.wall_ms),
         };
         let mut rollout = self.rollout_of(name);
-        let group =
+        let mut group =
             Group { assignment: plan_assignment(Some(&clean_assignment), &mut rollout, desired), ..(*stored).clone() };
-        let variables = self.variables_after_change(&group, &rollout, Some(&request.rendered));
-        self.put_variables(cx, name, variables);
+        self.update_variables(&mut group, &rollout, Some(&request.rendered));
         let group = self.record_operator_change(cx, "rollout.start", &stored, group);
         self.put_rollout(cx, rollout);
         self.end_for_successor(cx, &stored);

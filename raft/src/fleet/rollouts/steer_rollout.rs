@@ -64,7 +64,7 @@ impl Command for SteerRollout {
             cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
         }
         let outcome = fleet.steer_rollout(cx, id, command)?;
-        fleet.put_regions(cx, regions);
+        fleet.regions.set(cx, regions);
         Ok(outcome)
     }
 }

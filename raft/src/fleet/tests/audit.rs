@@ -156,6 +156,8 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         hash: [0xab; 32],
         created_ms: 1,
         expires_at_ms: Some(2),
+        expires_wall_ms: None,
+        created_by: None,
     };
     let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;

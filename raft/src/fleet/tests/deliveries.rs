@@ -213,9 +213,5 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
     assert!(applied.effects.contains(&Effect::DispatchChanged { dispatch: first }));
     let refused = log.outcome(dispatch(Target::Agent(uid(1)), 1));
     assert!(matches!(refused, Outcome::Rejected(Rejection::LimitReached { .. })));
-    let rows = log.fleet.row_keys().filter_map(|key| {
-        let row = log.fleet.row(&key)?;
-        Some((key, row))
-    });
-    assert_eq!(Fleet::load(rows).unwrap(), log.fleet);
+    assert_eq!(Fleet::load(log.fleet.rows()).unwrap(), log.fleet);
 }

@@ -61,9 +61,7 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
         log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "a".into(), revision: None }));
         assert_eq!(group_and_version(&log, 1).0, Some("prod".into()));
     }
-    let rows = log.fleet.row_keys();
-    let rows = rows.filter_map(|key| Some((key.clone(), log.fleet.row(&key)?)));
-    let loaded = Fleet::load(rows).unwrap();
+    let loaded = Fleet::load(log.fleet.rows()).unwrap();
     assert_eq!(loaded, log.fleet);
 }
 

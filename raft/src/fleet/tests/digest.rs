@@ -8,9 +8,7 @@ use super::model::aim;
 use super::*;
 
 fn reloaded(fleet: &Fleet) -> Fleet {
-    let rows = fleet.row_keys();
-    let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    Fleet::load(rows).unwrap()
+    Fleet::load(fleet.rows()).unwrap()
 }
 
 proptest! {

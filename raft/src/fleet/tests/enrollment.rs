@@ -207,8 +207,9 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             hash: [id.as_bytes()[0]; 32],
             created_ms: 5,
             expires_at_ms,
+            expires_wall_ms: None,
+            created_by: None,
         },
-        expires_wall_ms: expires_at_ms,
     })
 }
 
@@ -228,12 +229,12 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     log.time_ms = 100;
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
-    assert_eq!(log.fleet.token_note("v").map(|note| &*note.created_by), Some("somebody"));
+    assert_eq!(log.fleet.token_with_id("v").unwrap().created_by.as_deref(), Some("somebody"));
     assert!(log.fleet.has_tokens_to_sweep(100));
     log.outcome(Proposal::SweepTokens(SweepTokens { limit: 100 }));
     let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
     assert_eq!(remaining, ["a"]);
-    assert!(log.fleet.token_note("v").is_none() && log.fleet.token(&[b'v'; 32]).is_none());
+    assert!(log.fleet.token_with_id("v").is_none() && log.fleet.token(&[b'v'; 32]).is_none());
     log.outcome(create_api_token("c", Role::Admin, None));
     assert_eq!(log.outcome(delete("a")), Outcome::Done);
     assert!(log.fleet.token(&[b'a'; 32]).is_none());

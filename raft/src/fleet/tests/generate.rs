@@ -283,7 +283,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at_ms)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms },
+                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms, expires_wall_ms: None, created_by: None },
             })
         ),
     ]
@@ -323,8 +323,7 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at_ms)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms },
-                expires_wall_ms: expires_at_ms,
+                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms, expires_wall_ms: None, created_by: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {

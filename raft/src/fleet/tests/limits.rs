@@ -141,11 +141,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));
     assert_eq!(log.fleet.configuration("edge").unwrap().newest, 4);
-    let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).unwrap();
-        (key, row)
-    });
-    assert!(Fleet::load(rows) == Ok(log.fleet.clone()), "rows of versions that share a body can be loaded");
+    assert!(Fleet::load(log.fleet.rows()) == Ok(log.fleet.clone()), "rows of versions that share a body can be loaded");
 }
 
 #[test]

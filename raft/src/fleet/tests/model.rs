@@ -59,10 +59,7 @@ impl CheckedLog {
                 None => self.rows.remove(key),
             };
         }
-        let fleet_rows = self.fleet.row_keys().filter_map(|key| {
-            let row = self.fleet.row(&key)?;
-            Some((key, row))
-        });
+        let fleet_rows = self.fleet.rows();
         let mut fleet_rows: BTreeMap<_, _> = fleet_rows.collect();
         if !self.rows.contains_key(&RowKey::Meta) && self.fleet == Fleet::default() {
             fleet_rows.clear();
@@ -125,11 +122,11 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     // Undo the bookkeeping of every entry, so that any remaining difference from `before` is a real change.
     let mut normalized = after.clone();
     normalized.meta_mut().time_ms = before.meta().time_ms;
-    normalized.audit = before.audit.clone();
-    normalized.idempotency = before.idempotency.clone();
+    normalized.audit_head = before.audit_head.clone();
+    normalized.idempotency_keys = before.idempotency_keys.clone();
     normalized.derived.idempotency_order = before.derived.idempotency_order.clone();
     let key = entry.origin.idempotency.as_ref().map(|idempotency| &idempotency.key);
-    let repeated = key.is_some_and(|key| before.idempotency.get(key).is_some());
+    let repeated = key.is_some_and(|key| before.idempotency_keys.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
     // These proposals write an audit record without changing the fleet.
     let is_audit_only = match entry.proposal.inner() {
@@ -141,8 +138,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let writes_audit_only = is_audit_only && !repeated && !refused;
     let by_operator = matches!(entry.proposal, Proposal::ByOperator(_))
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
-    let joined = matches!(entry.proposal, Proposal::RedeemJoinToken(_))
-        && (&after.join_tokens).into_iter().ne(&before.join_tokens);
+    let joined = matches!(entry.proposal, Proposal::RedeemJoinToken(_)) && after.join_tokens != before.join_tokens;
     let system_count = if by_operator { 0 } else { system_audit_count(before, after, entry) };
     let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
     assert_eq!(records.len(), expected, "{:?}", entry.proposal);
@@ -223,7 +219,7 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
         }
     }
     // Finished deliveries may be removed.
-    let earlier = (&before.deliveries).into_iter();
+    let earlier = before.deliveries.iter();
     for (key, _) in earlier.filter(|(_, delivery)| !is_finished(delivery)) {
         let is_reported = || {
             applied

@@ -17,8 +17,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
         backup_ms: 4_000_000,
         source: "snap".into(),
     });
-    let rows = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    let loaded = Fleet::load(rows).unwrap();
+    let loaded = Fleet::load(fleet.rows()).unwrap();
     assert_eq!(loaded, fleet, "the indices match the rows");
     (fleet, applied)
 }
@@ -139,6 +138,8 @@ fn tokens_created_by_other_nodes_are_removed() {
                 hash: [n; 32],
                 created_ms: 1,
                 expires_at_ms: None,
+                expires_wall_ms: None,
+                created_by: None,
             },
         })
     };

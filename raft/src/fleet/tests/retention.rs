@@ -6,7 +6,6 @@ use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX,
 use crate::outcome::Rejection;
 use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries, ForgetAgent};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason};
-use crate::rows::RowKey;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -200,7 +199,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         let edge = log.fleet.configuration("edge").unwrap();
         edge.versions.iter().map(|version| version.number).collect()
     };
-    let body_count = log.fleet.row_keys().filter(|key| matches!(key, RowKey::BodyMeta(_))).count();
+    let body_count = log.fleet.bodies().count();
     assert_eq!(body_count, 80, "one body is shared");
     let trim = || Retention::TrimVersions { configuration: "edge".into() };
     assert_eq!(log.run_retention(trim()), 29);
@@ -216,11 +215,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         (None, Some(1), Some(1))
     );
     assert_eq!(log.run_retention(trim()), 0);
-    let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).unwrap();
-        (key, row)
-    });
-    assert!(Fleet::load(rows) == Ok(log.fleet.clone()), "the fleet can be reloaded from its rows");
+    assert!(Fleet::load(log.fleet.rows()) == Ok(log.fleet.clone()), "the fleet can be reloaded from its rows");
     // Version numbers are never reused.
     create_large_version(&mut log, "edge", 900, 1);
     assert_eq!(numbers(&log).last(), Some(&81));

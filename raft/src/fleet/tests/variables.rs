@@ -10,7 +10,6 @@ use crate::fleet::limits::VARIABLES_BYTES_MAX;
 use crate::outcome::Rejection;
 use crate::proposal::{DeleteGroup, LiftQuarantine, MoveRollout, PutRolloutRules, Rendered, RevertGroup, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
-use crate::rows::{Row, RowKey};
 
 fn values(value: u8) -> Variables {
     Variables::from([("site".into(), value.to_string().into())])
@@ -131,13 +130,11 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
             };
             checked.apply(&stamped(0, None, proposal));
             let fleet = &checked.fleet;
-            if let Some(Row::Variables(row)) = fleet.row(&RowKey::Variables("prod".into())) {
-                // At most the next, the settled and the previous version need a rendering.
-                prop_assert!(row.renderings.len() <= 3);
-            }
             let Some(group) = fleet.group("prod") else {
                 continue;
             };
+            // At most the next, the settled and the previous version need a rendering.
+            prop_assert!(group.renderings.len() <= 3);
             let previous = fleet.rollout("prod").and_then(|rollout| rollout.previous.as_ref());
             let settled = group.assignment.as_ref().and_then(|assigned| assigned.settled.as_ref());
             for version in [group.assigned(), settled, previous].into_iter().flatten() {

@@ -12,7 +12,6 @@ use crate::fleet::sizes::{HASH, text_bytes};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{BrowserChange, BrowserSessions, Token};
-use crate::rows::RowKey;
 
 /// Signs a browser in or out under the API token with this id. An expired or used login link starts no session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,8 +50,7 @@ impl Command for ChangeBrowserSessions {
             BrowserChange::SignOut(_) => "session.delete",
         };
         cx.audit(action, id, Json::Null, Json::Null);
-        cx.dirty(RowKey::BrowserSessions(Arc::clone(id)));
-        fleet.browser_sessions.insert_cow(Arc::clone(id), Arc::new(after));
+        fleet.browser_sessions.put(cx, Arc::clone(id), after);
         Ok(Outcome::Done)
     }
 }
@@ -66,23 +64,5 @@ impl Fleet {
     /// Returns the browser sessions of the API token with this id.
     pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
         self.browser_sessions.get(token_id)
-    }
-
-    /// Ends the sessions of a token that is removed or replaced.
-    pub(in crate::fleet) fn end_browser_sessions(&mut self, cx: &mut Context<'_>, token_id: &Arc<str>) {
-        if self.browser_sessions.remove_cow(token_id).is_some() {
-            cx.dirty(RowKey::BrowserSessions(Arc::clone(token_id)));
-        }
-    }
-
-    /// Ends all sessions after a restore. The backup may contain sessions whose users have since signed out.
-    pub(in crate::fleet) fn end_all_browser_sessions(&mut self, cx: &mut Context<'_>) {
-        self.browser_session_keys().for_each(|key| cx.dirty(key));
-        self.browser_sessions = Default::default();
-    }
-
-    pub(in crate::fleet) fn browser_session_keys(&self) -> impl Iterator<Item = RowKey> {
-        let rows = (&self.browser_sessions).into_iter();
-        rows.map(|(token_id, _)| RowKey::BrowserSessions(Arc::clone(token_id)))
     }
 }

@@ -10,19 +10,17 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
-use crate::fleet::sizes::{NUMBER, token_bytes};
+use crate::fleet::sizes::token_bytes;
 use crate::fleet::{Fleet, limit_reached};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Token, TokenNote};
+use crate::records::Token;
 
 /// Creates a token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
     /// The token.
     pub token: Token,
-    /// Wall time at which the token expires, for display.
-    pub expires_wall_ms: Option<u64>,
 }
 
 impl Command for CreateToken {
@@ -35,11 +33,11 @@ impl Command for CreateToken {
     }
 
     fn size(&self) -> usize {
-        token_bytes(&self.token) + 1 + NUMBER
+        token_bytes(&self.token)
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self { ref token, expires_wall_ms } = *self;
+        let token = Token { created_by: Some(Arc::clone(cx.actor)), ..self.token.clone() };
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         if fleet.tokens.get(&token.id).is_some() {
@@ -48,10 +46,8 @@ impl Command for CreateToken {
         if fleet.tokens.len() >= TOKENS_MAX {
             return Err(limit_reached("tokens", TOKENS_MAX));
         }
-        cx.audit("token.create", &token.id, Json::Null, Json::from(token));
+        cx.audit("token.create", &token.id, Json::Null, Json::from(&token));
         fleet.put_token_record(cx, token.clone());
-        let note = TokenNote { token: Arc::clone(&token.id), created_by: Arc::clone(cx.actor), expires_wall_ms };
-        fleet.put_token_note(cx, note);
-        Ok(Outcome::Token(Arc::new(token.clone())))
+        Ok(Outcome::Token(Arc::new(token)))
     }
 }

@@ -12,8 +12,7 @@ use crate::fleet::sizes::text_bytes;
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Role, Token, TokenNote};
-use crate::rows::RowKey;
+use crate::records::{Role, Token};
 
 /// Revokes a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,17 +56,6 @@ impl Command for DeleteToken {
 }
 
 impl Fleet {
-    /// Returns the creator of an API token and the wall time of its expiry; `None` for tokens that nodes created
-    /// themselves.
-    pub fn token_note(&self, id: &str) -> Option<&Arc<TokenNote>> {
-        self.token_notes.get(id)
-    }
-
-    pub(in crate::fleet) fn put_token_note(&mut self, cx: &mut Context<'_>, note: TokenNote) {
-        cx.dirty(RowKey::TokenNote(Arc::clone(&note.token)));
-        self.token_notes.insert_cow(Arc::clone(&note.token), Arc::new(note));
-    }
-
     /// Removes the token that a node created for its own `admin.token`.
     pub(in crate::fleet) fn remove_node_token(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if let Some(token) = self.tokens.get(&Token::id_of_node(node)).cloned() {
@@ -86,13 +74,9 @@ impl Fleet {
 
     pub(in crate::fleet) fn remove_token(&mut self, cx: &mut Context<'_>, token: &Token) {
         let id = &token.id;
-        self.tokens.remove_cow(id);
+        self.tokens.remove(cx, id);
         self.derived.unindex_token(token);
-        self.end_browser_sessions(cx, id);
-        cx.dirty(RowKey::Token(Arc::clone(id)));
+        self.browser_sessions.remove(cx, id);
         cx.effect(Effect::TokensChanged);
-        if self.token_notes.remove_cow(id).is_some() {
-            cx.dirty(RowKey::TokenNote(Arc::clone(id)));
-        }
     }
 }

@@ -3,7 +3,7 @@
 //! An enrolled agent keeps its enrollment while the token exists, even if the token has expired or reached its limit.
 //! An enrollment is *vacant* if its agent was removed, and an *orphan* if its token was revoked.
 
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use crate::effect::Effect;
@@ -14,7 +14,6 @@ use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
 use crate::records::{Enrollment, EnrollmentToken};
-use crate::rows::RowKey;
 
 /// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.
@@ -110,8 +109,7 @@ impl Fleet {
 
     /// Iterates over the enrollment tokens after `after`, sorted by id.
     pub fn enrollment_tokens(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<EnrollmentToken>> {
-        let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
-        self.enrollment_tokens.range::<Arc<str>, _>((from, Unbounded)).map(|(_, token)| token)
+        self.enrollment_tokens.after(after.map(Arc::from))
     }
 
     /// Returns the token and labels of an enrolled agent.
@@ -129,12 +127,12 @@ impl Fleet {
 
     /// The number of enrollments of a token. Includes agents that were removed.
     pub fn enrolled_agent_count(&self, token: &str) -> u32 {
-        self.derived.enrolled_agent_count.get(token).map_or(0, |len| **len)
+        self.derived.enrolled_agent_count.get(token).map_or(0, |len| *len)
     }
 
     /// The number of enrollments of a token whose agents were removed.
     fn vacant_count(&self, token: &str) -> u32 {
-        self.derived.vacant_count.get(token).map_or(0, |len| **len)
+        self.derived.vacant_count.get(token).map_or(0, |len| *len)
     }
 
     /// Returns `true` if there are enrollments of revoked tokens, which a sweep must remove.
@@ -143,19 +141,17 @@ impl Fleet {
     }
 
     pub(in crate::fleet) fn put_enrollment_token(&mut self, cx: &mut Context<'_>, token: EnrollmentToken) {
-        cx.dirty(RowKey::EnrollmentToken(Arc::clone(&token.id)));
         cx.effect(Effect::TokensChanged);
         self.derived.enrollment_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
-        self.enrollment_tokens.insert_cow(Arc::clone(&token.id), Arc::new(token));
+        self.enrollment_tokens.put(cx, Arc::clone(&token.id), token);
     }
 
     /// Revokes a token. Its enrollments become void immediately. This entry removes as many of them as its row limit
     /// allows.
     pub(in crate::fleet) fn remove_enrollment_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
-        let Some(token) = self.enrollment_tokens.remove_cow(id) else {
+        let Some(token) = self.enrollment_tokens.remove(cx, id) else {
             return;
         };
-        cx.dirty(RowKey::EnrollmentToken(Arc::clone(id)));
         cx.effect(Effect::TokensChanged);
         self.derived.enrollment_hashes.remove_cow(&(token.hash, Arc::clone(id)));
         if self.enrolled_agent_count(id) > 0 {
@@ -217,9 +213,8 @@ impl Fleet {
 
     pub(in crate::fleet) fn put_enrollment(&mut self, cx: &mut Context<'_>, enrollment: Enrollment) {
         self.take_enrollment(cx, enrollment.agent);
-        cx.dirty(RowKey::Enrollment(enrollment.agent));
         self.index_enrollment(&enrollment);
-        self.enrollments.insert_cow(enrollment.agent, Arc::new(enrollment));
+        self.enrollments.put(cx, enrollment.agent, enrollment);
     }
 
     pub(in crate::fleet) fn take_enrollment(
@@ -228,8 +223,7 @@ impl Fleet {
         agent: InstanceUid,
     ) -> Option<Arc<Enrollment>> {
         self.mark_occupied(agent);
-        let enrollment = self.enrollments.remove_cow(&agent)?;
-        cx.dirty(RowKey::Enrollment(agent));
+        let enrollment = self.enrollments.remove(cx, &agent)?;
         let token = &enrollment.token;
         self.derived.enrolled.remove_cow(&(Arc::clone(token), agent));
         let remaining = self.enrolled_agent_count(token).saturating_sub(1);
@@ -237,7 +231,7 @@ impl Fleet {
             self.derived.enrolled_agent_count.remove_cow(token);
             self.derived.orphans.remove_cow(token);
         } else {
-            self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), Arc::new(remaining));
+            self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), remaining);
         }
         Some(enrollment)
     }
@@ -279,7 +273,7 @@ impl Fleet {
         let token = &enrollment.token;
         self.derived.vacant.insert_cow((Arc::clone(token), enrollment.agent));
         let len = self.vacant_count(token).saturating_add(1);
-        self.derived.vacant_count.insert_cow(Arc::clone(token), Arc::new(len));
+        self.derived.vacant_count.insert_cow(Arc::clone(token), len);
     }
 
     /// Marks an enrollment as no longer vacant, because the agent returned or the enrollment is removed.
@@ -294,34 +288,30 @@ impl Fleet {
         let token = key.0;
         match self.vacant_count(&token).saturating_sub(1) {
             0 => drop(self.derived.vacant_count.remove_cow(&token)),
-            remaining => drop(self.derived.vacant_count.insert_cow(token, Arc::new(remaining))),
+            remaining => drop(self.derived.vacant_count.insert_cow(token, remaining)),
         }
     }
 
-    /// Rebuilds the index of enrollments whose agents were removed.
-    pub(in crate::fleet) fn index_vacant(&mut self) {
-        let bindings = (&self.enrollments).into_iter();
-        let vacant = bindings.filter(|(agent, _)| self.agents.get(agent).is_none());
-        let vacant: Vec<_> = vacant.map(|(_, binding)| Arc::clone(binding)).collect();
-        for binding in vacant {
-            self.mark_vacant(&binding);
+    /// Builds the indices of enrollments and their tokens after the rows were loaded.
+    pub(in crate::fleet) fn index_enrollments(&mut self) {
+        for token in self.enrollment_tokens.values() {
+            self.derived.enrollment_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
+        }
+        for enrollment in self.enrollments.clone().values() {
+            self.index_enrollment(enrollment);
+            if self.agents.get(&enrollment.agent).is_none() {
+                self.mark_vacant(enrollment);
+            }
+            if *enrollment.token != *NO_TOKEN && self.enrollment_tokens.get(&enrollment.token).is_none() {
+                self.derived.orphans.insert_cow(Arc::clone(&enrollment.token));
+            }
         }
     }
 
-    pub(in crate::fleet) fn index_enrollment(&mut self, enrollment: &Enrollment) {
+    fn index_enrollment(&mut self, enrollment: &Enrollment) {
         let token = &enrollment.token;
         let len = self.enrolled_agent_count(token).saturating_add(1);
-        self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), Arc::new(len));
+        self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), len);
         self.derived.enrolled.insert_cow((Arc::clone(token), enrollment.agent));
-    }
-
-    /// Rebuilds the index of revoked tokens that still have enrollments.
-    pub(in crate::fleet) fn index_orphans(&mut self) {
-        let counts = self.derived.enrolled_agent_count.into_iter();
-        let revoked = counts.filter(|(token, _)| ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none());
-        let revoked: Vec<_> = revoked.map(|(token, _)| Arc::clone(token)).collect();
-        for token in revoked {
-            self.derived.orphans.insert_cow(token);
-        }
     }
 }

@@ -34,9 +34,7 @@ impl World {
         }
         if self.rng.chance(300_000) {
             let fleet = &self.replica;
-            let rows = fleet.row_keys();
-            let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-            self.replica = Fleet::load(rows).unwrap();
+            self.replica = Fleet::load(fleet.rows()).unwrap();
         }
         if self.replica.compute_digest() != self.fleet.compute_digest() {
             self.record_violation(Violation::ReplicasDiffer);

@@ -67,8 +67,10 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         hash: secrets::hash(&secret),
         created_ms: now.wall_ms,
         expires_at_ms: expiry.deadline_ms,
+        expires_wall_ms: expiry.wall_ms,
+        created_by: None,
     };
-    let proposal = Proposal::CreateToken(CreateToken { token, expires_wall_ms: expiry.wall_ms });
+    let proposal = Proposal::CreateToken(CreateToken { token });
     let committed = write.propose(&api, proposal).await?;
     let Outcome::Token(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
@@ -144,16 +146,15 @@ pub(crate) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
-    let metadata = view.fleet.token_note(&token.id);
     let expired = token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
     let sessions = view.fleet.browser_sessions(&token.id);
     let now_ms = view.fleet.deadline_ms(now.fleet_ms);
     rest::Token {
         browser_sessions: sessions.map_or(0, |stored| stored.active(now_ms).count()),
         created_at: rfc3339(token.created_ms),
-        created_by: metadata.map(|metadata| metadata.created_by.clone()),
+        created_by: token.created_by.clone(),
         expired,
-        expires_at: metadata.and_then(|metadata| metadata.expires_wall_ms).map(rfc3339),
+        expires_at: token.expires_wall_ms.map(rfc3339),
         id: token.id.clone(),
         name: token.name.clone(),
         role: role_name(token.role),

@@ -7,7 +7,7 @@ use super::*;
 pub(super) fn tokens() -> Vec<Proposal> {
     let enroll = |per_token_max| SessionOp::Enroll { uid: uid(1), token: "id".into(), per_token_max };
     vec![
-        Proposal::CreateToken(CreateToken { token: token(Role::Operator), expires_wall_ms: Some(7) }),
+        Proposal::CreateToken(CreateToken { token: token(Role::Operator) }),
         Proposal::DeleteToken(DeleteToken { id: "id".into() }),
         Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token: enrollment_token() }),
         Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: "id".into() }),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::rows::Row;
 
 use crate::proposals::{enrollment_token, token, uid};
 
@@ -45,11 +45,6 @@ pub(super) fn rows() -> Vec<Row> {
         token: "id".into(),
         labels: vec![("env".into(), "prod".into())],
         enrolled_ms: 7,
-    })));
-    rows.push(Row::TokenNote(Arc::new(TokenNote {
-        token: "id".into(),
-        created_by: "admin".into(),
-        expires_wall_ms: Some(8),
     })));
     let sessions = BROWSER_CHANGES[..2]
         .iter()

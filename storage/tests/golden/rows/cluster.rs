@@ -7,8 +7,9 @@ use ampora_raft::fleet::limits::{
 };
 use ampora_raft::ids::{Epoch, Fence, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{ClusterHead, Lease, Liveness, LogProgress, MemberNote};
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::rows::Row;
 use ampora_storage::codec::{EnvelopeKind, encode};
 
 use crate::proposals::cluster::{join_token, peer};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::records::*;
-use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::rows::Row;
 
 use super::{hash, uid};
 
@@ -33,7 +33,7 @@ pub(super) fn group_states_and_rules() -> [Row; 3] {
     [
         Row::Rollout(Arc::new(rollout)),
         Row::Rollout(Arc::new(empty)),
-        Row::RolloutRules(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 }),
+        Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
     ]
 }
 

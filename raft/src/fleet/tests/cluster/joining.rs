@@ -130,9 +130,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     assert_eq!(log.outcome(again), unknown_node);
     assert_eq!(log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) })), unknown_node);
     assert_eq!(log.remove_node(2), unknown_node);
-    let rows = log.fleet.row_keys();
-    let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
-    assert_eq!(Fleet::load(rows).unwrap(), log.fleet);
+    assert_eq!(Fleet::load(log.fleet.rows()).unwrap(), log.fleet);
 }
 
 #[test]

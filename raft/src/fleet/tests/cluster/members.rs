@@ -34,9 +34,7 @@ impl Log {
 
     /// Returns the fleet as a node would load it from its rows after a restart.
     fn reloaded(&self) -> Fleet {
-        let rows = self.fleet.row_keys();
-        let rows = rows.filter_map(|key| self.fleet.row(&key).map(|row| (key, row)));
-        Fleet::load(rows).unwrap()
+        Fleet::load(self.fleet.rows()).unwrap()
     }
 }
 
@@ -154,6 +152,8 @@ fn removing_a_node_removes_its_token() {
                 hash: [u8::try_from(node.0).unwrap(); 32],
                 created_ms: 5,
                 expires_at_ms: None,
+                expires_wall_ms: None,
+                created_by: None,
             },
         })
     };

@@ -48,7 +48,7 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     let nodes = after.nodes().map(|node| node.id);
     let nodes: std::collections::BTreeSet<_> = nodes.collect();
-    let leased_nodes = (&after.liveness).into_iter().map(|(id, _)| *id);
+    let leased_nodes = after.liveness.iter().map(|(id, _)| *id);
     assert!(leased_nodes.into_iter().all(|id| nodes.contains(&id)));
 }
 

@@ -257,8 +257,8 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
     let before = log.fleet.clone();
     let applied = log.apply(proposal);
     assert!(!matches!(applied.outcome, Outcome::Rejected(_)) || log.fleet == before);
-    for key in log.fleet.row_keys() {
-        assert!(before.row(&key) == log.fleet.row(&key) || applied.dirty.contains(&key));
+    for (key, row) in log.fleet.rows() {
+        assert!(before.row(&key) == Some(row) || applied.dirty.contains(&key));
     }
 }
 

@@ -259,8 +259,7 @@ fn the_number_of_versions_is_bounded() {
             assert!(configuration.versions.len() <= VERSIONS_KEPT);
         }
     }
-    // The first byte of a row key is the kind of the row. Kind 4 is the metadata of an uploaded body.
-    let bodies = fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == 4);
+    let bodies = fixture.fleet.bodies();
     assert_eq!(bodies.count(), 2 * VERSIONS_KEPT, "only the bodies of the retained versions should remain");
 }
 
@@ -277,14 +276,20 @@ fn finished_dispatches_and_keys_are_removed() {
     let per_day = usize::try_from(DAY_MS / (10 * MINUTE_MS)).unwrap();
     let dispatches = fixture.fleet.dispatches(None).count();
     assert!((7 * per_day..=7 * per_day + 8).contains(&dispatches), "{dispatches}");
-    // The first byte of a row key is its kind: 7 for dispatches, 8 for deliveries, 10 for idempotency keys.
     let count_rows =
-        |fixture: &TestFleet, kind| fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == kind).count();
-    assert_eq!(count_rows(&fixture, 8), dispatches, "one delivery per dispatch");
-    let keys = count_rows(&fixture, 10);
+        |fixture: &TestFleet, table: &str| fixture.fleet.rows().filter(|(key, _)| key.kind().name == table).count();
+    assert_eq!(count_rows(&fixture, "deliveries"), dispatches, "one delivery per dispatch");
+    let keys = count_rows(&fixture, "idempotency_keys");
     assert!((per_day..=per_day + 8).contains(&keys), "{keys}");
     fixture.run_for(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);
-    assert_eq!((count_rows(&fixture, 7), count_rows(&fixture, 8), count_rows(&fixture, 10)), (0, 0, 0));
+    assert_eq!(
+        (
+            count_rows(&fixture, "dispatches"),
+            count_rows(&fixture, "deliveries"),
+            count_rows(&fixture, "idempotency_keys")
+        ),
+        (0, 0, 0)
+    );
 }
 
 #[test]
@@ -324,7 +329,7 @@ fn unused_uploads_are_removed_after_an_hour() {
         }
     }
     // Kind 4, the first byte of a row key, is the metadata of an uploaded body.
-    let staged = fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == 4).count();
+    let staged = fixture.fleet.bodies().count();
     assert!(staged <= 122, "{staged}");
     fixture.run_for(2 * HOUR_MS + 2 * MINUTE_MS, MINUTE_MS);
     assert_eq!(fixture.fleet.oldest_staged_index(), None);

@@ -1,5 +1,4 @@
-//! Write access to the tables of the replicated state. Each function also updates the indices, and marks the changed
-//! row as dirty so that it is written to the store.
+//! Writes the tables that have indices or effects, and keeps the indices up to date.
 
 use std::sync::Arc;
 
@@ -8,67 +7,59 @@ use super::{Derived, Fleet, first};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::records::{
-    AgentRecord, AuditHead, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState,
-    Downtime, FleetMeta, Group, GroupVariables, Node, Rollout, RolloutRules, Token,
+    AgentRecord, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState, FleetMeta, Group,
+    IdempotencyRow, Node, Rollout, Token,
 };
-use crate::rows::{IdempotencyRow, RowKey};
 
 impl Fleet {
     /// Returns the fleet's metadata for modification. `apply` detects the change and marks the row as dirty.
     pub(super) fn meta_mut(&mut self) -> &mut FleetMeta {
-        Arc::make_mut(&mut self.meta)
+        self.meta.make_mut()
     }
 
     pub(super) fn put_node(&mut self, cx: &mut Context<'_>, node: Node) {
-        cx.dirty(RowKey::Node(node.id));
-        self.nodes.insert_cow(node.id, Arc::new(node));
+        self.nodes.put(cx, node.id, node);
     }
 
     pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, record: AgentRecord) {
-        cx.dirty(RowKey::Agent(record.uid));
         if self.agents.get(&record.uid).is_none() {
             self.mark_occupied(record.uid);
         }
         let old = self.agents.get(&record.uid);
         self.derived.index_agent(old.map(|old| &**old), Some(&record));
-        self.agents.insert_cow(record.uid, Arc::new(record));
+        self.agents.put(cx, record.uid, record);
     }
 
     pub(super) fn remove_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
-        cx.dirty(RowKey::Agent(uid));
-        let old = self.agents.remove_cow(&uid);
+        let old = self.agents.remove(cx, &uid);
         self.derived.index_agent(old.as_deref(), None);
         self.vacate_enrollment(cx, uid);
     }
 
     pub(super) fn put_configuration(&mut self, cx: &mut Context<'_>, value: Configuration) {
         let name = Arc::clone(&value.name);
-        cx.dirty(RowKey::Configuration(Arc::clone(&name)));
         cx.effect(Effect::ConfigurationChanged { name: Arc::clone(&name) });
-        self.configurations.insert_cow(name, Arc::new(value));
+        self.configurations.put(cx, name, value);
     }
 
     pub(super) fn remove_configuration(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        if self.configurations.remove_cow(name).is_some() {
-            cx.dirty(RowKey::Configuration(Arc::clone(name)));
+        if self.configurations.remove(cx, name).is_some() {
             cx.effect(Effect::ConfigurationChanged { name: Arc::clone(name) });
         }
     }
 
     pub(super) fn put_body(&mut self, cx: &mut Context<'_>, hash: ConfigHash, meta: BodyMeta) {
-        cx.dirty(RowKey::BodyMeta(hash));
         self.derived.index_body(hash, &meta);
-        self.bodies.insert_cow(hash, Arc::new(meta));
+        self.bodies.put(cx, hash, meta);
     }
 
     pub(super) fn remove_body(&mut self, cx: &mut Context<'_>, hash: ConfigHash) {
-        let Some(meta) = self.bodies.remove_cow(&hash) else {
+        let Some(meta) = self.bodies.remove(cx, &hash) else {
             return;
         };
         self.derived.staged.remove_cow(&(meta.staged_index, hash));
-        cx.dirty(RowKey::BodyMeta(hash));
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
-            cx.put(RowKey::BodyPart(hash, part), None);
+            self.body_parts.remove(cx, (hash, part));
         }
     }
 
@@ -78,36 +69,19 @@ impl Fleet {
             self.derived.groups.remove(old);
         }
         self.derived.groups.insert(&group);
-        cx.dirty(RowKey::Group(Arc::clone(&name)));
         cx.effect(Effect::GroupChanged { name: Arc::clone(&name) });
-        self.groups.insert_cow(name, group);
+        self.groups.put(cx, name, group);
     }
 
     pub(super) fn remove_group(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        let Some(old) = self.groups.remove_cow(name) else {
+        let Some(old) = self.groups.remove(cx, name) else {
             return;
         };
         self.derived.groups.remove(&old);
-        cx.dirty(RowKey::Group(Arc::clone(name)));
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
-        self.put_variables(cx, name, GroupVariables::default());
-        if let Some(rollout) = self.rollouts.remove_cow(name) {
+        if let Some(rollout) = self.rollouts.remove(cx, name) {
             self.derived.unindex_candidate(&rollout);
-            cx.dirty(RowKey::Rollout(Arc::clone(name)));
         }
-    }
-
-    /// Stores the variables of a group, or removes the stored row if `row` is empty.
-    pub(super) fn put_variables(&mut self, cx: &mut Context<'_>, group: &Arc<str>, row: GroupVariables) {
-        let row = (row != GroupVariables::default()).then(|| Arc::new(row));
-        if self.variables.get(group) == row.as_ref() {
-            return;
-        }
-        cx.dirty(RowKey::Variables(Arc::clone(group)));
-        match row {
-            Some(row) => self.variables.insert_cow(Arc::clone(group), row),
-            None => self.variables.remove_cow(group),
-        };
     }
 
     /// Stores the rollout state of a group. Its revision is set to the index of the current log entry.
@@ -118,15 +92,9 @@ impl Fleet {
             self.derived.unindex_candidate(old);
         }
         self.derived.index_candidate(&rollout);
-        cx.dirty(RowKey::Rollout(Arc::clone(&name)));
         // Wakes the tasks that follow the rollout.
         cx.effect(Effect::GroupChanged { name: Arc::clone(&name) });
-        self.rollouts.insert_cow(name, Arc::new(rollout));
-    }
-
-    pub(super) fn store_rollout_rules(&mut self, cx: &mut Context<'_>, rules: RolloutRules) {
-        cx.dirty(RowKey::RolloutRules);
-        self.rollout_rules = Some(rules);
+        self.rollouts.put(cx, name, rollout);
     }
 
     /// Stores an API token. If it replaces a token with the same id, the browser sessions of that token end.
@@ -135,18 +103,16 @@ impl Fleet {
         if let Some(old) = self.tokens.get(&id) {
             let old = Arc::clone(old);
             self.derived.unindex_token(&old);
-            self.end_browser_sessions(cx, &id);
+            self.browser_sessions.remove(cx, &id);
         }
         self.derived.index_token(&token);
-        cx.dirty(RowKey::Token(Arc::clone(&id)));
         cx.effect(Effect::TokensChanged);
-        self.tokens.insert_cow(id, Arc::new(token));
+        self.tokens.put(cx, id, token);
     }
 
     pub(super) fn put_idempotency_key(&mut self, cx: &mut Context<'_>, key: Arc<str>, row: IdempotencyRow) {
-        cx.dirty(RowKey::Idempotency(Arc::clone(&key)));
         self.derived.idempotency_order.insert_cow((row.index, Arc::clone(&key)));
-        self.idempotency.insert_cow(key, Arc::new(row));
+        self.idempotency_keys.put(cx, key, row);
     }
 
     pub(super) fn drop_oldest_idempotency_key(&mut self, cx: &mut Context<'_>) {
@@ -154,32 +120,20 @@ impl Fleet {
             return;
         };
         self.derived.idempotency_order.remove_cow(&oldest);
-        self.idempotency.remove_cow(&oldest.1);
-        cx.dirty(RowKey::Idempotency(oldest.1));
-    }
-
-    pub(super) fn put_audit_head(&mut self, cx: &mut Context<'_>, head: AuditHead) {
-        cx.dirty(RowKey::AuditHead);
-        self.audit = Arc::new(head);
-    }
-
-    pub(super) fn put_downtime(&mut self, cx: &mut Context<'_>, downtime: Arc<Downtime>) {
-        cx.dirty(RowKey::Downtime);
-        self.downtime = downtime;
+        self.idempotency_keys.remove(cx, &oldest.1);
     }
 
     pub(super) fn put_dispatch(&mut self, cx: &mut Context<'_>, dispatch: Dispatch) {
         cx.dispatch_changed(dispatch.id);
         self.derived.index_dispatch(&dispatch);
-        self.dispatches.insert_cow(dispatch.id, Arc::new(dispatch));
+        self.dispatches.put(cx, dispatch.id, dispatch);
     }
 
     /// Changes a dispatch, then marks it as done if it is active and has no queued or sent deliveries left.
     pub(super) fn change_dispatch(&mut self, cx: &mut Context<'_>, id: DispatchId, change: impl FnOnce(&mut Dispatch)) {
-        let Some(shared) = self.dispatches.get_mut_cow(&id) else {
+        let Some(dispatch) = self.dispatches.get_mut(cx, &id) else {
             return;
         };
-        let dispatch = Arc::make_mut(shared);
         change(dispatch);
         let unfinished = dispatch.counts.queued + dispatch.counts.sent;
         if unfinished == 0 && dispatch.state == DispatchState::Active {
@@ -191,7 +145,7 @@ impl Fleet {
 
     /// Removes a finished dispatch whose deliveries have been removed.
     pub(super) fn remove_dispatch(&mut self, cx: &mut Context<'_>, id: DispatchId) {
-        if self.dispatches.remove_cow(&id).is_some() {
+        if self.dispatches.remove(cx, &id).is_some() {
             self.derived.finished.remove_cow(&id);
             cx.dispatch_changed(id);
         }
@@ -203,8 +157,7 @@ impl Fleet {
         let old = self.deliveries.get(&key).map(|old| old.state.clone());
         let new = delivery.state.clone();
         self.derived.index_delivery(key, &new);
-        self.deliveries.insert_cow(key, Arc::new(delivery));
-        cx.dirty(RowKey::Delivery(key.0, key.1));
+        self.deliveries.put(cx, key, delivery);
         cx.effect(Effect::DeliveryChanged { dispatch: key.0, agent: key.1 });
         self.change_dispatch(cx, key.0, |dispatch| {
             if let Some(old) = old {
@@ -222,9 +175,8 @@ impl Fleet {
         cx: &mut Context<'_>,
         key: (DispatchId, InstanceUid),
     ) -> Option<Arc<Delivery>> {
-        let delivery = self.deliveries.remove_cow(&key)?;
+        let delivery = self.deliveries.remove(cx, &key)?;
         self.derived.unindex_delivery(key);
-        cx.dirty(RowKey::Delivery(key.0, key.1));
         Some(delivery)
     }
 
@@ -235,8 +187,7 @@ impl Fleet {
         };
         let moved = Delivery { agent: to, ..(*delivery).clone() };
         self.derived.index_delivery((key.0, to), &moved.state);
-        self.deliveries.insert_cow((key.0, to), Arc::new(moved));
-        cx.dirty(RowKey::Delivery(key.0, to));
+        self.deliveries.put(cx, (key.0, to), moved);
         cx.effect(Effect::DeliveryChanged { dispatch: key.0, agent: to });
     }
 }

@@ -1,0 +1,92 @@
+//! The list of the fleet's tables. A table holds records of one type, and each record is stored as one row.
+//!
+//! To add a table, define its record in [`crate::records`] and append a line to the list. The fleet then has a field
+//! of that name, whose rows are written, loaded, sent in snapshots, saved in backups and included in the digest.
+
+mod containers;
+mod declare;
+mod key;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use self::containers::{OnDisk, Required, Single, Table};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
+use crate::records::*;
+
+declare::tables! {
+    /// The identity, counters and time of the fleet.
+    0 meta: Required<FleetMeta> as Meta, parts: 1;
+    /// A registered node.
+    1 nodes: Table<Node> as Node(id: NodeId), parts: 1;
+    /// An agent.
+    2 agents: Table<AgentRecord> as Agent(uid: InstanceUid), parts: 3;
+    /// A configuration with the list of its versions.
+    3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130;
+    /// The metadata of a body.
+    4 bodies: Table<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
+    /// A part of a body.
+    5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
+    /// A group with its variables.
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 15;
+    /// A dispatch.
+    7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9;
+    /// The delivery of a dispatch to one agent.
+    8 deliveries: Table<Delivery> as Delivery(dispatch: DispatchId, agent: InstanceUid), parts: 1;
+    /// An API token.
+    9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
+    /// The outcome of a request with an idempotency key.
+    10 idempotency_keys: Table<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 15;
+    /// The head of the audit chain.
+    11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
+    /// An audit record.
+    12 audit_records: OnDisk<AuditRecord> as Audit(seq: u64), parts: 2;
+    /// An enrollment token.
+    13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2;
+    /// The enrollment of an agent.
+    14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
+    /// The rollout state of a group.
+    15 rollouts: Table<Rollout> as Rollout(group: Arc<str>), parts: 9;
+    /// The settings for rollouts.
+    16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
+    /// The liveness lease of a node.
+    17 liveness: Table<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
+    /// A named lease.
+    18 leases: Table<Lease> as Lease(name: Arc<str>), parts: 1, on_restore: clear;
+    /// The difference between deadline time and fleet time.
+    19 downtime: Single<Downtime> as Downtime, parts: 1;
+    /// The address and key of a node.
+    20 peers: Table<Peer> as Peer(node: NodeId), parts: 1, on_restore: clear;
+    /// A join token.
+    21 join_tokens: Table<JoinToken> as JoinToken(id: Arc<str>), parts: 1, on_restore: clear;
+    /// The node ids that have been used, and the grace period after an election.
+    22 cluster_head: Single<ClusterHead> as ClusterHead, parts: 1;
+    /// The fact that a node was demoted or removed.
+    23 member_notes: Table<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
+    /// The log entries that members have confirmed.
+    24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
+    /// The record of one rollout.
+    25 rollout_records: Table<RolloutRecord> as RolloutRecord(id: RolloutId), parts: 3;
+    /// The browser sessions of an API token. Their users may have signed out since a backup was taken.
+    26 browser_sessions: Table<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
+    /// The silence of a connected agent.
+    27 silences: Table<Silence> as Silence(agent: InstanceUid), parts: 1;
+    /// The links to other clusters.
+    28 regions: Single<Regions> as Regions, parts: 40;
+    /// The last scheduled backup.
+    29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
+}
+
+/// Describes the rows of one table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowKind {
+    /// The first byte of the encoded keys, and the position in [`RowKind::ALL`].
+    pub number: u8,
+    /// The name of the table.
+    pub name: &'static str,
+    /// Whether the rows are only on disk. They are then read through the store.
+    pub is_disk_only: bool,
+    /// The number of parts, of 4 KiB each, in which the store writes the largest record that the fleet allows.
+    pub parts_max: usize,
+}
