@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ampora_rest::cluster::Cluster;
 use ampora_test_kit::Response;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::lab;
@@ -15,38 +15,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a change. A proposal waits up to ten seconds for its outcome.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The response of `GET /cluster`.
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Cluster {
-    pub(crate) agents: usize,
-    pub(crate) leader_id: Option<u64>,
-    pub(crate) quorum: bool,
-    pub(crate) term: u64,
-    pub(crate) last_log_index: u64,
-    pub(crate) nodes: Vec<Member>,
+/// Returns the number of agents whose session is held by any node except `excluded_id`.
+pub(crate) fn owned_excluding(cluster: &Cluster, excluded_id: u64) -> usize {
+    cluster.nodes.iter().filter(|node| node.id != excluded_id).map(|node| node.sessions).sum()
 }
 
-/// A node in the response of `GET /cluster`.
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) id: u64,
-    pub(crate) role: String,
-    pub(crate) live: bool,
-    pub(crate) sessions: usize,
-    pub(crate) lag: Option<u64>,
-}
-
-impl Cluster {
-    /// Returns the number of agents whose session is held by any node except `excluded_id`.
-    pub(crate) fn owned_excluding(&self, excluded_id: u64) -> usize {
-        let others = self.nodes.iter().filter(|node| node.id != excluded_id);
-        others.map(|node| node.sessions).sum()
-    }
-
-    /// Returns the number of agents whose session is held by a node.
-    pub(crate) fn owned(&self) -> usize {
-        self.owned_excluding(0)
-    }
+/// Returns the number of agents whose session is held by a node.
+pub(crate) fn owned(cluster: &Cluster) -> usize {
+    owned_excluding(cluster, 0)
 }
 
 /// The client. Clones share its connections.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ampora_rest::cluster::{Cluster, NodeRole};
 use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::{Node, Signal, Stopwatch};
 use anyhow::Context;
@@ -11,7 +12,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::dispatches::Targets;
-use crate::operator::{Cluster, Operator};
+use crate::operator::{Operator, owned};
 use crate::report::Report;
 use crate::wait::until;
 use crate::watch::{PeakCounts, Watch};
@@ -69,7 +70,7 @@ impl Testbed {
         testbed.start(3).await?;
         testbed
             .wait_for_cluster(1, "three voters", |cluster| {
-                let voters = cluster.nodes.iter().filter(|node| node.role == "voter");
+                let voters = cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter);
                 voters.count() == 3 && cluster.nodes.iter().all(|node| node.live)
             })
             .await?;
@@ -158,7 +159,7 @@ impl Testbed {
                     && cluster.leader_id == leader
                     && cluster.nodes.len() == running
                     && cluster.nodes.iter().all(|node| node.live)
-                    && cluster.owned() == agents
+                    && owned(cluster) == agents
                     && cluster.agents == agents
             });
             all_agree.then_some(())
@@ -190,7 +191,7 @@ impl Testbed {
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
         let total = self.agents();
-        self.wait_for_cluster(1, "every agent is owned", |cluster| cluster.owned() == total).await?;
+        self.wait_for_cluster(1, "every agent is owned", |cluster| owned(cluster) == total).await?;
         let took = began.elapsed();
         self.wait_until_recovered(WAIT_LIMIT).await?;
         if self.watch.is_none() {
@@ -206,7 +207,7 @@ impl Testbed {
         if let Some(crowd) = self.crowd.take() {
             self.restarts += crowd.stop().await.restarts;
         }
-        self.wait_for_cluster(1, "no agent is owned", |cluster| cluster.owned() == 0).await?;
+        self.wait_for_cluster(1, "no agent is owned", |cluster| owned(cluster) == 0).await?;
         self.connect_crowd().await.map(drop)
     }
 

@@ -8,32 +8,32 @@ use crate::AMPORA;
 #[test]
 fn invalid_arguments_exit_with_code_two() {
     let home = tempfile::tempdir().unwrap();
-    for words in [
-        &["agents"][..],
-        &["agents", "nonsense"],
-        &["agents", "list", "--nonsense"],
-        &["agents", "list", "--state", "asleep"],
-        &["agents", "list", "--limit", "0"],
-        &["agents", "show", ""],
-        &["agents", "history", "web-1", "--since", "tomorrow"],
-        &["tokens", "create", "ci", "--role", "viewer", "--ttl", "soon"],
-        &["agents", "restart"],
-        &["agents", "list", "-o", "xml"],
-        &["configs", "put", "Upper", "-"],
-        &["configs", "show", "edge@x"],
-        &["groups", "put", "g"],
-        &["groups", "delete", ".."],
-        &["dispatch", "show", "x"],
-        &["status", "--url", "ftp://127.0.0.1:4321"],
-        &["status", "--url", "127.0.0.1:4321"],
-        &["agents", "list", "--token", "two words"],
-        &["agents", "list", "--set", "nonsense=1"],
-        &["agents", "list", "--config", "absent.yaml"],
-        &["--url", "http://127.0.0.1:1", "serve"],
+    for (words, reason) in [
+        (&["agents"][..], "Usage: ampora agents"),
+        (&["agents", "nonsense"], "subcommand 'nonsense'"),
+        (&["agents", "list", "--nonsense"], "argument '--nonsense'"),
+        (&["agents", "list", "--state", "asleep"], "value 'asleep'"),
+        (&["agents", "list", "--limit", "0"], "value '0'"),
+        (&["agents", "show", ""], "value ''"),
+        (&["agents", "history", "web-1", "--since", "tomorrow"], "value 'tomorrow'"),
+        (&["tokens", "create", "ci", "--role", "viewer", "--ttl", "soon"], "value 'soon'"),
+        (&["agents", "restart"], "required arguments"),
+        (&["agents", "list", "-o", "xml"], "value 'xml'"),
+        (&["configs", "put", "Upper", "-"], "value 'Upper'"),
+        (&["configs", "show", "edge@x"], "value 'edge@x'"),
+        (&["groups", "put", "g"], "nothing to change"),
+        (&["groups", "delete", ".."], "value '..'"),
+        (&["dispatch", "show", "x"], "value 'x'"),
+        (&["status", "--url", "ftp://127.0.0.1:4321"], "--url: expected an address"),
+        (&["status", "--url", "127.0.0.1:4321"], "--url: expected an address"),
+        (&["agents", "list", "--token", "two words"], "--token: a token must be"),
+        (&["agents", "list", "--set", "nonsense=1"], "unknown key `nonsense`"),
+        (&["agents", "list", "--config", "absent.yaml"], "cannot read absent.yaml"),
+        (&["--url", "http://127.0.0.1:1", "serve"], "only apply to commands that connect"),
     ] {
         let result = AMPORA.run(home.path(), words);
         assert_eq!((result.code, result.out.as_str()), (Some(2), ""), "{words:?} {}", result.err);
-        assert!(!result.err.is_empty(), "{words:?}");
+        assert_contains(&result.err, &[reason]);
     }
     let created_files = std::fs::read_dir(home.path()).unwrap().count();
     assert_eq!(created_files, 0, "a rejected command creates no files");

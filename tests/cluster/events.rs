@@ -4,8 +4,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
+use ampora_rest::tokens::{CREATE_TOKEN, NewToken, Role};
 use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually};
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::AMPORA;
@@ -88,12 +88,15 @@ impl Events {
 
 /// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its API path.
 fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
-    let token = cluster[1].change(Method::POST, "/tokens", &json!({"name": "watcher", "role": "viewer"}));
+    let token = cluster[1].call(&CREATE_TOKEN.call().body(&NewToken {
+        name: "watcher".into(),
+        role: Role::Viewer,
+        ttl_seconds: None,
+    }));
     for slot in slots {
         cluster[*slot].until("/tokens", "the token is known", |list| list.to_string().contains("watcher"));
     }
-    let field = |name: &str| token[name].as_str().unwrap();
-    (field("token").to_owned(), format!("/tokens/{}", field("id")))
+    (token.token.unwrap(), format!("/tokens/{}", token.id))
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
         ("agent.disconnected", row),
         ("node.changed", json!({"id": leader, "live": false})),
     ];
-    if cluster[other].get("/cluster")["term"] != last_seen_term {
+    if cluster[other].cluster().term != last_seen_term {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);

@@ -33,7 +33,7 @@ struct WriteLoad {
 impl WriteLoad {
     /// Changes groups until `stop` is set. A change may fail only during a leader election, and is then retried.
     fn write(&self, api: &Api, writer: u64) {
-        let term = || api.get("/cluster")["term"].take();
+        let term = || api.cluster().term;
         let (mut number, mut known_term, mut refused) = (0, term(), None);
         while !self.stop.load(Ordering::Relaxed) {
             let group = number % GROUPS;
@@ -90,13 +90,10 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
     for slot in [2, 3] {
         cluster[slot].wait_for_log("a snapshot was installed");
     }
-    let last = cluster[1].get("/cluster?consistent=true")["applied_index"].clone();
-    let last = last.as_u64().unwrap();
+    let last = cluster[1].get("/cluster?consistent=true")["applied_index"].as_u64().unwrap();
     let groups = cluster[1].get("/groups?limit=1000")["items"].clone();
     for slot in [2, 3] {
-        cluster[slot].until("/cluster", "the node has everything", |view| {
-            (view["applied_index"].as_u64()? >= last).then_some(())
-        });
+        cluster[slot].until_cluster("the node has everything", |view| view.applied_index >= last);
         assert_eq!(cluster[slot].get("/groups?limit=1000")["items"], groups);
         let agents = &cluster[slot].get("/agents?limit=1000")["items"];
         assert_eq!(agents.as_array().map(Vec::len), Some(AGENTS));

@@ -3,7 +3,8 @@
 //! Requests are recorded in the audit log, can be repeated safely, and stay in effect if the leader fails. Requests
 //! that would lose the quorum are rejected with an explanation.
 
-use ampora_test_kit::{Cluster, Node, roles};
+use ampora_rest::cluster::NodeRole;
+use ampora_test_kit::{Cluster, Node};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -11,7 +12,7 @@ use crate::AMPORA;
 
 /// Waits until a node reports this leader.
 fn wait_for_leader(node: &Node, leader: u64) {
-    node.until("/cluster", "the node is the leader", |view| view["leader_id"] == leader);
+    node.until_cluster("the node is the leader", |view| view.leader_id == Some(leader));
 }
 
 /// Returns the audit records for `action`.
@@ -30,16 +31,15 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
         let members = cluster[demoted].keyed(Method::POST, "/cluster/members", &body, "once").expect_status(200);
         assert_eq!(members["learners"], json!([demoted]));
     }
-    let term = cluster[leader].get("/cluster")["term"].clone();
+    let term = cluster[leader].cluster().term;
     cluster.kill(leader);
     cluster.start_again(leader);
-    cluster[leader].until("/cluster", "a new leader", |view| view["quorum"] == true && view["term"] != term);
+    cluster[leader].until_cluster("a new leader", |view| view.quorum && view.term != term);
     // the demoted node would be promoted before the new node; only its hold (the mark that an operator demoted it)
     // prevents that
     cluster.start(4, &[&cluster[leader].join_setting(1)]);
-    cluster[leader]
-        .until("/cluster", "the new node is a voter", |view| (roles(view).get(&4)?.0 == "voter").then_some(()));
-    assert_eq!(roles(&cluster[leader].get("/cluster"))[&demoted].0, "learner");
+    cluster[leader].until_member(4, "the new node is a voter", |node| node.role == NodeRole::Voter);
+    assert!(cluster[leader].cluster().nodes.iter().any(|node| node.id == demoted && node.role == NodeRole::Learner));
     let view = cluster[demoted].get("/cluster");
     let nodes = view["nodes"].as_array().unwrap();
     let held = nodes.iter().filter(|node| node["held"] == true);
@@ -59,8 +59,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     let body = json!({"node_id": demoted, "role": "voter"});
     cluster[leader].keyed(Method::POST, "/cluster/members", &body, "back").expect_status(202);
     cluster[leader].run(&["cluster", "remove", "4"]);
-    cluster[leader]
-        .until("/cluster", "the node is a voter again", |view| (roles(view).get(&demoted)?.0 == "voter").then_some(()));
+    cluster[leader].until_member(demoted, "the node is a voter again", |node| node.role == NodeRole::Voter);
     assert_eq!(audit_records(&cluster[leader], "node.promote").len(), 1);
 }
 
@@ -70,10 +69,8 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
     for slot in [1, 2, 3] {
-        cluster[slot].until("/cluster", "the lag of all nodes", |view| {
-            let nodes = view["nodes"].as_array()?;
-            let known = nodes.iter().filter(|node| node["lag"].is_u64());
-            (known.count() == 3).then_some(())
+        cluster[slot].until_cluster("the lag of all nodes", |view| {
+            view.nodes.iter().filter(|node| node.lag.is_some()).count() == 3
         });
     }
     // sent through a follower, twice with the same key; the leadership is not transferred back in between
@@ -137,7 +134,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     cluster.start(3, &[&join]);
     cluster[1].wait_for_three_voters();
     cluster.kill(3);
-    cluster[1].until("/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
+    cluster[1].until_member(3, "node 3 has expired", |node| !node.live);
     let no_quorum = "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
     assert_refused(&cluster, &["demote", "2"], no_quorum);
     let printed = cluster[1]

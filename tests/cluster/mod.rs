@@ -22,7 +22,8 @@ mod versions;
 
 use std::time::Duration;
 
-use ampora_test_kit::{Cluster, roles, within};
+use ampora_rest::cluster::NodeRole;
+use ampora_test_kit::{Cluster, within};
 use serde_json::json;
 
 use crate::AMPORA;
@@ -80,13 +81,12 @@ fn check_demotion_and_promotion(cluster: &Cluster) {
     let other = cluster.other_node(leader);
     let printed = cluster[leader].run(&["cluster", "demote", &other.to_string()]);
     assert!(printed.contains(&format!("learners  {other}")), "{printed}");
-    cluster[leader]
-        .until("/cluster", "the node is a learner", |view| (roles(view).get(&other)?.0 == "learner").then_some(()));
+    cluster[leader].until_member(other, "the node is a learner", |node| node.role == NodeRole::Learner);
     let printed = cluster[leader].run(&["cluster", "promote", &other.to_string()]);
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
     let printed = cluster[leader].run(&["cluster", "transfer-leader", &other.to_string()]);
     assert_eq!(printed, format!("node {other} leads\n"));
-    cluster[leader].until("/cluster", "the other node leads", |view| view["leader_id"] == other);
+    cluster[leader].until_cluster("the other node leads", |view| view.leader_id == Some(other));
 }
 
 fn check_removed_node_exits(cluster: &mut Cluster) {
@@ -99,7 +99,7 @@ fn check_removed_node_exits(cluster: &mut Cluster) {
     assert!(log.contains("was removed from its cluster"), "{log}");
     let printed = cluster.start_failing(removed, &[]);
     assert!(printed.contains("was removed from its cluster"), "{printed}");
-    cluster[leader].until("/cluster", "two nodes are left", |view| roles(view).len() == 2);
+    cluster[leader].until_cluster("two nodes are left", |view| view.nodes.len() == 2);
     cluster[leader].delete("/cluster/members/9").expect_problem(404, "node_not_found");
 }
 
@@ -109,11 +109,11 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     cluster[1].put_group("before");
     // from here on, only two of three voters are live
     cluster.kill(3);
-    cluster[1].until("/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
+    cluster[1].until_member(3, "node 3 has expired", |node| !node.live);
     let refused = cluster[1].try_run(&["cluster", "remove", "2"]).failed(1);
     assert!(refused.contains("leaves 2 voters of which 1 is live: quorum needs 2"), "{refused}");
     cluster.kill(2);
-    cluster[1].until("/cluster", "the quorum is lost", |view| view["quorum"] == false);
+    cluster[1].until_cluster("the quorum is lost", |view| !view.quorum);
     let view = cluster[1].run(&["cluster", "status"]);
     assert!(view.contains("quorum   no"), "{view}");
     assert_eq!(cluster[1].get("/groups/before")["name"], "before");

@@ -47,10 +47,9 @@ fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Ag
 /// Waits until the other nodes report a new leader, and returns it.
 fn wait_for_new_leader(cluster: &Cluster, old_leader: u64) -> u64 {
     let other = cluster.other_node(old_leader);
-    let view = cluster[other].until("/cluster", "a new leader", |view| {
-        view["leader_id"].is_u64() && view["leader_id"] != old_leader && view["quorum"] == true
-    });
-    view["leader_id"].as_u64().unwrap()
+    let view = cluster[other]
+        .until_cluster("a new leader", |view| view.quorum && view.leader_id.is_some_and(|id| id != old_leader));
+    view.leader_id.unwrap()
 }
 
 /// Checks that a node without a quorum rejects changes with the right error, and still serves reads.

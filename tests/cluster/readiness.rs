@@ -4,7 +4,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use ampora_test_kit::{eventually, fetch, roles};
+use ampora_test_kit::{eventually, fetch};
 
 use crate::AMPORA;
 
@@ -14,7 +14,7 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     cluster[1].put_group("shared");
     let join = cluster[1].join_setting(1);
     cluster.start(2, &[&join]);
-    cluster[1].until("/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
+    cluster[1].until_member(2, "node 2 is a member", |node| node.live);
     cluster.stop(2);
     cluster.stop(1);
     // leave the node with an identity but no data, as if it had been accepted but had not received a log entry yet
@@ -56,5 +56,5 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
     });
     cluster.start_again(1);
     cluster.admit(2, starting);
-    cluster[1].until("/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
+    cluster[1].until_member(2, "node 2 is a member", |node| node.live);
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use ampora_base::config::Secret;
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_test_kit::{Cluster, eventually, roles};
+use ampora_test_kit::{Cluster, eventually};
 use serde_json::json;
 
 use crate::AMPORA;
@@ -65,11 +65,11 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     ] {
         cluster[1].wait_for_log(reason);
     }
-    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 1, "the cluster is unchanged");
+    assert_eq!(cluster[1].cluster().nodes.len(), 1, "the cluster is unchanged");
     // the original token can still be used, but only once
     cluster.start(2, &[&format!("cluster.join={valid}")]);
     let printed = join(&mut cluster, 19, &valid, &[]);
     assert!(printed.contains("the join token is used up"), "{printed}");
     cluster[1].wait_for_log("join_token_spent");
-    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 2);
+    assert_eq!(cluster[1].cluster().nodes.len(), 2);
 }

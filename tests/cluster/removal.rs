@@ -2,7 +2,7 @@
 //!
 //! Any member that the node contacts later reports the removal, and the node exits.
 
-use ampora_test_kit::{Signal, eventually, roles};
+use ampora_test_kit::{Signal, eventually};
 
 use crate::AMPORA;
 
@@ -13,7 +13,7 @@ fn an_unreachable_node_learns_of_its_removal_later() {
     let removed = cluster.other_node(leader);
     // the node receives nothing, and its log will never contain the removal
     cluster[removed].process.signal(Signal::STOP);
-    cluster[leader].until("/cluster", "the node has expired", |view| (!roles(view).get(&removed)?.1).then_some(()));
+    cluster[leader].until_member(removed, "the node has expired", |node| !node.live);
     cluster[leader].run(&["cluster", "remove", &removed.to_string()]);
     eventually("the others have removed the node", || {
         let step = format!("Remove(NodeId({removed}))");

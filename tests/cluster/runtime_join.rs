@@ -1,6 +1,5 @@
 //! Tests that a running standalone node can join a cluster without a restart.
 
-use ampora_test_kit::roles;
 use serde_json::json;
 
 use crate::AMPORA;
@@ -24,7 +23,7 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     let response = cluster[2].post("/cluster/join", &join_request);
     // the node tries the unreachable `peer_address` first, then the addresses in the token
     assert_eq!((response.status, &response["state"]), (202, &json!("joining")), "{response}");
-    cluster[1].until("/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
+    cluster[1].until_member(2, "node 2 is a member", |node| node.live);
     cluster[2]
         .until("/groups/shared", "the node has the data of the cluster", |group| group["name"].as_str().map(drop));
     assert_eq!(cluster[2].process.pid(), pid, "the same process");

@@ -15,7 +15,7 @@ use ampora_cluster::peer::{
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_test_kit::{TIMEOUT, eventually, roles};
+use ampora_test_kit::{TIMEOUT, eventually};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
@@ -60,7 +60,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         let log = cluster[1].log();
         log.contains("incompatible_version") && log.contains("0.0.1")
     });
-    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 1, "the cluster is unchanged");
+    assert_eq!(cluster[1].cluster().nodes.len(), 1, "the cluster is unchanged");
 }
 
 /// A member that claims to run another version and answers every join request with `join_response`.

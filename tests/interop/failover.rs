@@ -60,7 +60,7 @@ fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u
     let leader = cluster.other_node(owner);
     if cluster[owner].leader() != leader {
         cluster[owner].run(&["cluster", "transfer-leader", &leader.to_string()]);
-        cluster[owner].until("/cluster", "leadership is transferred", |view| view["leader_id"] == leader);
+        cluster[owner].until_cluster("leadership is transferred", |view| view.leader_id == Some(leader));
     }
     let path = cluster[receiver].restart_agent(uid);
     cluster.kill(leader);

@@ -1,10 +1,10 @@
 //! Tests `ampora cluster recover`, which turns a surviving node into a new cluster, and checks that members of the old
 //! cluster stop when they return.
 
-use ampora_test_kit::{Agent, Cluster, TIMEOUT, roles, within};
+use ampora_test_kit::{Agent, Cluster, TIMEOUT, within};
 
+use super::run_local;
 use super::runbook::Runbook;
-use super::{run_local, wait_for};
 use crate::AMPORA;
 
 const SUPERSEDED: &str = "the cluster was recovered without this node";
@@ -19,12 +19,12 @@ fn assert_refuses(cluster: &Cluster, slot: u64, reason: &str) {
 fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
     let mut cluster = AMPORA.cluster_of_three(&[]);
     let (home, mut runbook) = (cluster.home_of(2), Runbook::open("quorum-lost.md", &[]));
-    let old_cluster_id = cluster[2].get("/cluster")["cluster_id"].take();
+    let old_cluster_id = cluster[2].cluster().cluster_id;
     cluster.kill(3);
     // With node 3 down, node 2 must store this change, but it may never learn that the change was committed.
     let hash = cluster[1].assign("edge", "last: change\n");
     cluster.kill(1);
-    wait_for(&cluster, 2, "/cluster", |view| view["quorum"] == false);
+    cluster[2].until_cluster("the quorum is lost", |view| !view.quorum);
     runbook.run(&home, &["quorum   no"]);
     cluster.kill(2);
     runbook.run(&home, &["1 groups", "may be lost", "Nothing was changed"]);
@@ -33,8 +33,8 @@ fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
     cluster.start_again(2);
     runbook.run(&home, &["cluster.recover", "group.put"]);
     runbook.run(&home, &["ampora serve"]);
-    let view = cluster[2].get("/cluster");
-    assert!(view["cluster_id"] != old_cluster_id && roles(&view).len() == 1, "{view}");
+    let view = cluster[2].cluster();
+    assert!(view.cluster_id != old_cluster_id && view.nodes.len() == 1, "{view:?}");
     let mut agent = Agent::connected("edge", cluster[2].opamp_addr);
     agent.wait_for_offer_of(&hash);
     let printed = cluster.start_failing(1, &[]);
@@ -52,7 +52,7 @@ mod nightly {
         cluster.kill(3);
         assert_refuses(&cluster, 3, "has a quorum");
         cluster.kill(2);
-        wait_for(&cluster, 1, "/cluster", |view| view["quorum"] == false);
+        cluster[1].until_cluster("the quorum is lost", |view| !view.quorum);
         assert_refuses(&cluster, 3, "(2 of 3 voters)");
         assert_refuses(&cluster, 1, "stop it first");
         cluster.stop(1);
@@ -70,7 +70,7 @@ mod nightly {
         for slot in [1, 4, 5] {
             cluster.kill(slot);
         }
-        wait_for(&cluster, 6, "/cluster", |view| view["quorum"] == false);
+        cluster[6].until_cluster("the quorum is lost", |view| !view.quorum);
         assert_refuses(&cluster, 1, "answers and may have more");
     }
 

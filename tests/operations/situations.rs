@@ -5,7 +5,7 @@ mod nightly {
     use std::fs;
 
     use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
-    use ampora_test_kit::{Cluster, TIMEOUT, roles, within};
+    use ampora_test_kit::{Cluster, TIMEOUT, within};
     use serde_json::json;
 
     use crate::AMPORA;
@@ -26,7 +26,7 @@ mod nightly {
         let mut cluster = AMPORA.cluster_of_three(&[]);
         let (home, mut runbook) = (cluster.home_of(2), Runbook::open("node-lost.md", &[("NODE", "1")]));
         cluster.kill(1);
-        wait_for(&cluster, 2, "/cluster", |view| !roles(view)[&1].1);
+        cluster[2].until_member(1, "node 1 has expired", |node| !node.live);
         runbook.run(&home, &["quorum   yes"]);
         join(&mut cluster, 4, &runbook.run(&home, &["voters    2, 3"]));
         cluster[2].wait_for_three_voters();

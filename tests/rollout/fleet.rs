@@ -58,8 +58,8 @@ impl Fleet {
 
     /// Creates the next version of `edge` and returns the reference to it that groups use.
     pub(crate) fn create_version(&self, yaml: &str) -> Value {
-        let created = self.node.create_version("edge", yaml);
-        json!({"name": "edge", "version": created["version"], "hash": created["hash"]})
+        let (version, hash) = self.node.create_version("edge", yaml);
+        json!({"name": "edge", "version": version, "hash": hash})
     }
 
     /// Changes the group.

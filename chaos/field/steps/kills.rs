@@ -6,6 +6,7 @@ use ampora_test_kit::Stopwatch;
 use anyhow::{Context, ensure};
 
 use crate::dispatches;
+use crate::operator::owned_excluding;
 use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{seconds, until};
@@ -33,7 +34,7 @@ pub(crate) async fn kill_follower(testbed: &mut Testbed) -> anyhow::Result<()> {
     testbed.kill(victim)?;
     let began = Stopwatch::now();
     testbed
-        .wait_for_cluster(other, "the others own every agent", |seen| seen.owned_excluding(victim) == agent_count)
+        .wait_for_cluster(other, "the others own every agent", |seen| owned_excluding(seen, victim) == agent_count)
         .await?;
     let took = began.elapsed();
     let mut ids = Vec::new();
@@ -105,7 +106,7 @@ pub(crate) async fn kill_leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         .await?;
         writes.push(began.elapsed());
         testbed
-            .wait_for_cluster(other, "the others own every agent", |seen| seen.owned_excluding(leader) == agent_count)
+            .wait_for_cluster(other, "the others own every agent", |seen| owned_excluding(seen, leader) == agent_count)
             .await?;
         owned.push(began.elapsed());
         testbed.start_again(leader).await?;

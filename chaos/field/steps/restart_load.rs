@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ampora_rest::cluster::{ClusterNode, NodeRole};
 use ampora_test_kit::Stopwatch;
 use anyhow::Context;
 
@@ -50,7 +51,7 @@ pub(crate) async fn add_learner_under_load(testbed: &mut Testbed) -> anyhow::Res
     let ready_after = began.elapsed();
     let leader = testbed.leader().await?;
     let is_up_to_date_learner =
-        |node: &crate::operator::Member| node.id == 4 && node.live && node.role == "learner" && node.lag == Some(0);
+        |node: &ClusterNode| node.id == 4 && node.live && node.role == NodeRole::Learner && node.lag == Some(0);
     testbed
         .wait_for_cluster(leader, "an up-to-date learner", |seen| seen.nodes.iter().any(is_up_to_date_learner))
         .await?;

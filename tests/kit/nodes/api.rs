@@ -1,4 +1,6 @@
-//! Calls the REST API of a node, and reads its metrics.
+//! Sends raw requests to a node, and reads its metrics.
+//!
+//! A raw request shows the status, the headers and the field names as the node sends them. `calls.rs` has the typed calls.
 
 use std::fmt;
 use std::ops::Index;

@@ -2,6 +2,7 @@
 
 mod agent;
 mod api;
+mod calls;
 mod cluster;
 mod net;
 mod node;
@@ -13,4 +14,3 @@ pub use api::{Api, Response, fetch, sample, send, sum_of_samples};
 pub use cluster::Cluster;
 pub use net::Net;
 pub use node::{Node, Program, StartingNode};
-pub use operations::roles;

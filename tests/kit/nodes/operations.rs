@@ -2,29 +2,21 @@
 //!
 //! Each change is repeated while its outcome is unknown.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ampora_rest::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
+use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{Api, within};
 
-/// Returns each node's role and liveness from a response to `GET /cluster`.
-pub fn roles(view: &Value) -> BTreeMap<u64, (String, bool)> {
-    let nodes = view["nodes"].as_array().into_iter().flatten();
-    let roles = nodes.filter_map(|node| {
-        let role = node["role"].as_str()?.to_owned();
-        Some((node["id"].as_u64()?, (role, node["live"].as_bool()?)))
-    });
-    roles.collect()
-}
-
 impl Api {
-    /// Creates the next version of a configuration from one YAML file.
-    pub fn create_version(&self, name: &str, yaml: &str) -> Value {
+    /// Creates the next version of a configuration from one YAML file. Returns its number and its hash.
+    pub fn create_version(&self, name: &str, yaml: &str) -> (u32, String) {
         let body = json!({"files": [{"name": "", "content_type": "text/yaml", "body": yaml}]});
-        self.change(Method::POST, &format!("/configurations/{name}/versions"), &body).expect_success()
+        let created = self.change(Method::POST, &format!("/configurations/{name}/versions"), &body).expect_success();
+        (created["version"].as_u64().unwrap().try_into().unwrap(), created["hash"].as_str().unwrap().to_owned())
     }
 
     /// Creates a group without members.
@@ -49,11 +41,11 @@ impl Api {
 
     /// Like [`Self::assign`], for the agents of a selector.
     pub fn assign_to(&self, name: &str, selector: &str, yaml: &str) -> String {
-        let created = self.create_version(name, yaml);
-        let configuration = json!({"name": name, "version": created["version"]});
+        let (version, hash) = self.create_version(name, yaml);
+        let configuration = json!({"name": name, "version": version});
         let body = json!({"selector": selector, "configuration": configuration, "pace": "all-at-once"});
         self.change(Method::PUT, &format!("/groups/{name}"), &body).expect_success();
-        created["hash"].as_str().unwrap().to_owned()
+        hash
     }
 
     /// Tells an agent to restart. Returns the path of the dispatch.
@@ -65,8 +57,7 @@ impl Api {
 
     /// Creates a join token for this number of nodes.
     pub fn join_token(&self, uses: u32) -> String {
-        let created = self.post("/cluster/join-tokens", &json!({"uses": uses})).expect_status(201);
-        created["token"].as_str().unwrap().to_owned()
+        self.call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(uses), ttl_seconds: None })).token.unwrap()
     }
 
     /// Returns the setting with which this number of new nodes join the cluster.
@@ -74,19 +65,35 @@ impl Api {
         format!("cluster.join={}", self.join_token(uses))
     }
 
+    /// Returns the cluster as this node sees it.
+    #[track_caller]
+    pub fn cluster(&self) -> Cluster {
+        self.call(&SHOW_CLUSTER.call())
+    }
+
+    /// Waits until the cluster meets a condition, and returns it.
+    #[track_caller]
+    pub fn until_cluster(&self, what: &str, condition: impl FnMut(&Cluster) -> bool) -> Cluster {
+        self.call_until(&SHOW_CLUSTER.call(), what, condition)
+    }
+
+    /// Waits until the node `id` is a member that meets a condition.
+    #[track_caller]
+    pub fn until_member(&self, id: u64, what: &str, condition: impl Fn(&ClusterNode) -> bool) {
+        self.until_cluster(what, |cluster| cluster.nodes.iter().any(|node| node.id == id && condition(node)));
+    }
+
     /// Waits until there is a leader, and returns its ID.
     #[track_caller]
     pub fn leader(&self) -> u64 {
-        self.until("/cluster", "a leader", |view| view["leader_id"].is_u64())["leader_id"].as_u64().unwrap()
+        self.until_cluster("a leader", |cluster| cluster.leader_id.is_some()).leader_id.unwrap()
     }
 
     /// Waits until there are three live voters.
     #[track_caller]
     pub fn wait_for_three_voters(&self) {
-        self.until("/cluster", "three live voters", |view| {
-            let roles = roles(view);
-            let voters = roles.values().filter(|(role, live)| role == "voter" && *live);
-            voters.count() == 3 && view["quorum"] == true
+        self.until_cluster("three live voters", |cluster| {
+            cluster.quorum && cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         });
     }
 }
