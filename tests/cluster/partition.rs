@@ -151,8 +151,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     eventually("the lease of the follower has ended", || lease_losses(&cluster, follower) > losses_before);
     let after = cluster[leader].assign("stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
-    cluster[follower].until(&agent.path(), "the follower knows the new configuration", |view| {
-        view["config"]["desired_hash"] == after.as_str()
+    cluster[follower].until_agent(agent.uid, "the follower knows the new configuration", |view| {
+        view.config.desired_hash.as_ref() == Some(&after)
     });
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();

@@ -27,8 +27,8 @@ mod nightly {
             agent.wait_for_offer_of(&hash);
             agent.apply();
             for observer in 1..=3 {
-                cluster[observer].until(&agent.path(), "the agent runs the new version", |view| {
-                    view["owner_node"] == slot && view["config"]["reported_hash"] == hash
+                cluster[observer].until_agent(agent.uid, "the agent runs the new version", |view| {
+                    view.owner_node == Some(slot) && view.config.reported_hash.as_ref() == Some(&hash)
                 });
             }
         }

@@ -37,15 +37,11 @@ fn a_foreign_or_newer_directory_is_refused() {
 fn a_directory_or_backup_of_the_retired_format_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let (data, backup) = (home.path().join("data"), home.path().join("old.backup"));
-    let assert_refused = |args: &[String]| {
-        let (status, stderr) = run_to_exit(program(), args);
-        assert_eq!(status.code(), Some(1), "{stderr}");
+    let assert_refused = |stderr: String| {
         assert!(stderr.contains("`ampora export`") && stderr.contains("`ampora apply`"), "{stderr}");
     };
     fs::write(&backup, b"ampora backup\r\n\x1a\0\0\0\x01H").unwrap();
-    assert_refused(
-        &["backup", "restore", backup.to_str().unwrap(), "--data-dir", data.to_str().unwrap()].map(str::to_owned),
-    );
+    assert_refused(AMPORA.run(home.path(), &["backup", "restore", "old.backup", "--data-dir", "data"]).failed(1));
     assert!(!data.exists());
 
     // The marker of a rebuild would make a node set the store aside.
@@ -54,6 +50,6 @@ fn a_directory_or_backup_of_the_retired_format_is_refused() {
     fs::write(data.join("begin-again.json"), "{}").unwrap();
     let modified = || fs::metadata(&data).unwrap().modified().unwrap();
     let before = modified();
-    assert_refused(&serve_args(&data));
+    assert_refused(AMPORA.start_failing(home.path(), &[]));
     assert_eq!((modified(), fs::read_dir(&data).unwrap().count()), (before, 3), "the directory is unchanged");
 }

@@ -4,33 +4,44 @@
 
 use std::time::Duration;
 
+use ampora_rest::agents::{Agent, SHOW_AGENT};
 use ampora_rest::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
+use ampora_rest::configurations::{CREATE_VERSION, NewFile, NewVersion};
+use ampora_rest::dispatches::{CREATE_DISPATCH, NewAction, NewDispatch, NewTarget, NoOptions};
+use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, PutGroup};
 use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
-use reqwest::Method;
-use serde_json::json;
+use uuid::Uuid;
 
 use crate::{Api, within};
+
+/// Returns a group that no agent matches.
+fn empty_group() -> PutGroup {
+    PutGroup { selector: Some("a=b".to_owned()), ..PutGroup::default() }
+}
 
 impl Api {
     /// Creates the next version of a configuration from one YAML file. Returns its number and its hash.
     pub fn create_version(&self, name: &str, yaml: &str) -> (u32, String) {
-        let body = json!({"files": [{"name": "", "content_type": "text/yaml", "body": yaml}]});
-        let created = self.change(Method::POST, &format!("/configurations/{name}/versions"), &body).expect_success();
-        (created["version"].as_u64().unwrap().try_into().unwrap(), created["hash"].as_str().unwrap().to_owned())
+        let file = NewFile {
+            name: String::new(),
+            content_type: Some("text/yaml".to_owned()),
+            body: Some(yaml.to_owned()),
+            body_base64: None,
+        };
+        let created =
+            self.call(&CREATE_VERSION.at([name]).body(&NewVersion { files: vec![file], ..NewVersion::default() }));
+        (created.version.version, created.version.hash)
     }
 
     /// Creates a group without members.
     pub fn put_group(&self, name: &str) {
-        self.change(Method::PUT, &format!("/groups/{name}"), &json!({"selector": "a=b"})).expect_success();
+        self.call(&PUT_GROUP.at([name]).body(&empty_group()));
     }
 
     /// Like [`Self::put_group`], but the change must succeed within `limit`.
     #[track_caller]
     pub fn put_group_within(&self, limit: Duration, name: &str) {
-        within(limit).until("a successful change", || {
-            let response = self.put(&format!("/groups/{name}"), &json!({"selector": "a=b"}));
-            response.is_success().then_some(()).ok_or_else(|| response.to_string())
-        });
+        within(limit).until("a successful change", || self.try_call(&PUT_GROUP.at([name]).body(&empty_group())));
     }
 
     /// Creates a version of the configuration `label`, and assigns it at once to all agents with the label
@@ -42,17 +53,32 @@ impl Api {
     /// Like [`Self::assign`], for the agents of a selector.
     pub fn assign_to(&self, name: &str, selector: &str, yaml: &str) -> String {
         let (version, hash) = self.create_version(name, yaml);
-        let configuration = json!({"name": name, "version": version});
-        let body = json!({"selector": selector, "configuration": configuration, "pace": "all-at-once"});
-        self.change(Method::PUT, &format!("/groups/{name}"), &body).expect_success();
+        let group = PutGroup {
+            selector: Some(selector.to_owned()),
+            configuration: Some(Some(Assignment { name: name.to_owned(), version: Some(version) })),
+            pace: Some(Pace::AllAtOnce),
+            ..PutGroup::default()
+        };
+        self.call(&PUT_GROUP.at([name]).body(&group));
         hash
     }
 
     /// Tells an agent to restart. Returns the path of the dispatch.
     pub fn restart_agent(&self, uid: impl ToString) -> String {
-        let body = json!({"action": {"restart": {}}, "target": {"agent": uid.to_string()}});
-        let accepted = self.change(Method::POST, "/dispatches", &body).expect_status(202);
-        format!("/dispatches/{}", accepted["id"].as_str().unwrap())
+        let dispatch = NewDispatch {
+            action: NewAction { restart: Some(NoOptions {}), push_config: None, custom_message: None },
+            target: NewTarget { agent: Some(uid.to_string()), ..NewTarget::default() },
+            expires_in_seconds: None,
+            max_affected: None,
+            pace: None,
+        };
+        format!("/dispatches/{}", self.call(&CREATE_DISPATCH.call().body(&dispatch)).summary.id)
+    }
+
+    /// Waits until an agent is known and meets a condition, and returns it.
+    #[track_caller]
+    pub fn until_agent(&self, uid: Uuid, what: &str, condition: impl FnMut(&Agent) -> bool) -> Agent {
+        self.call_until(&SHOW_AGENT.at([&uid.to_string()]), what, condition)
     }
 
     /// Creates a join token for this number of nodes.
