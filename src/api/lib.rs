@@ -13,7 +13,6 @@ mod testing;
 
 pub use self::http::dashboard::Dashboard;
 pub use self::http::state::Api;
-pub use self::resources::configurations::check_files;
 pub use self::router::openapi::{document as openapi_document, reference};
 pub use self::router::serve::serve;
 pub use self::router::{admin, admin_and_metrics};

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
+pub(crate) use ampora_rest::checks::Severity;
 
 use super::components::{Component, ComponentKind};
 use super::tree::{self, SourceRange, YamlNode};
@@ -26,24 +27,6 @@ pub struct SourceFile<'a> {
     pub name: &'a str,
     /// The file content.
     pub body: &'a [u8],
-}
-
-/// The severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
-#[strum(serialize_all = "snake_case")]
-pub enum Severity {
-    /// A collector rejects the configuration.
-    Error,
-    /// A probable mistake or a risk.
-    Warning,
-}
-
-impl Severity {
-    /// Returns the API name of the severity.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
 }
 
 /// An issue at one location in a configuration.
@@ -135,7 +118,7 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     let findings = &mut report.findings;
     findings.sort_by_key(|finding| {
         let SourceRange { file, line, column, .. } = finding.location;
-        (finding.severity, file, line, column)
+        (finding.severity.clone(), file, line, column)
     });
     findings.truncate(FINDINGS_MAX);
     report
@@ -240,7 +223,7 @@ service:
         let [finding] = &report.findings[..] else {
             panic!("{report:?}");
         };
-        assert_eq!((finding.severity, finding.rule, finding.location.file), (Severity::Error, "invalid_yaml", 1));
+        assert_eq!((&finding.severity, finding.rule, finding.location.file), (&Severity::Error, "invalid_yaml", 1));
         assert!(report.pipelines.is_empty());
     }
 
@@ -249,6 +232,6 @@ service:
         let text = "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
         let components = check_files(&[("", text)]).required_components;
         let names: Vec<_> = components.iter().map(|component| (component.kind.name(), &*component.name)).collect();
-        assert_eq!(names, [("receiver", "otlp"), ("connector", "forward")]);
+        assert_eq!(names, [("receiver".into(), "otlp"), ("connector".into(), "forward")]);
     }
 }

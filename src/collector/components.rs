@@ -1,5 +1,6 @@
 //! Collector component types, and their comparison with the components that an agent reports.
 
+use ampora_rest::checks;
 use serde_json::Value;
 
 /// The role of a component in a collector.
@@ -24,8 +25,8 @@ impl ComponentKind {
 
     /// Returns the singular name of the kind.
     #[must_use]
-    pub fn name(self) -> &'static str {
-        self.into()
+    pub fn name(self) -> checks::ComponentKind {
+        <&str>::from(self).into()
     }
 
     /// Returns the name of the kind's section in configurations and component reports.
@@ -88,6 +89,7 @@ pub(super) fn normalize_type(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::checks;
     use serde_json::json;
 
     use super::*;

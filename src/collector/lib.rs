@@ -3,6 +3,7 @@
 pub mod adopt;
 pub mod check;
 pub mod components;
+pub mod files;
 mod pipelines;
 mod settings;
 mod tree;

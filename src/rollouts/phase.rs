@@ -2,43 +2,30 @@
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState, StageState};
+use ampora_rest::rollouts::RolloutState as Phase;
 
-/// The names of all states.
-pub const STATES: [&str; 10] = [
-    "scheduled",
-    "running",
-    "soaking",
-    "waiting",
-    "paused",
-    "rolling_back",
-    "succeeded",
-    "rolled_back",
-    "cancelled",
-    "replaced",
-];
-
-/// Returns the state of a rollout, one of [`STATES`].
-pub fn state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
+/// Returns the state of a rollout in the REST API and in metrics.
+pub fn state(fleet: &Fleet, record: &RolloutRecord) -> Phase {
     match record.state {
         RolloutState::Running => running_state(fleet, record),
-        RolloutState::Paused => "paused",
-        RolloutState::RollingBack => "rolling_back",
-        RolloutState::Succeeded => "succeeded",
-        RolloutState::RolledBack => "rolled_back",
-        RolloutState::Cancelled => "cancelled",
-        RolloutState::Replaced => "replaced",
+        RolloutState::Paused => Phase::Paused,
+        RolloutState::RollingBack => Phase::RollingBack,
+        RolloutState::Succeeded => Phase::Succeeded,
+        RolloutState::RolledBack => Phase::RolledBack,
+        RolloutState::Cancelled => Phase::Cancelled,
+        RolloutState::Replaced => Phase::Replaced,
     }
 }
 
-fn running_state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
+fn running_state(fleet: &Fleet, record: &RolloutRecord) -> Phase {
     let stage_state = record.stages.last().map(|stage| stage.state);
     match (stage_state, record.held_until_ms) {
-        (None, Some(_)) => "scheduled",
-        (Some(StageState::Waiting), _) | (Some(_), Some(_)) => "waiting",
-        (Some(StageState::Soaking { .. }), None) => "soaking",
+        (None, Some(_)) => Phase::Scheduled,
+        (Some(StageState::Waiting), _) | (Some(_), Some(_)) => Phase::Waiting,
+        (Some(StageState::Soaking { .. }), None) => Phase::Soaking,
         // The version has settled, but late failures are still counted.
-        _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => "soaking",
-        _ => "running",
+        _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => Phase::Soaking,
+        _ => Phase::Running,
     }
 }
 

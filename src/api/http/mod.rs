@@ -5,6 +5,7 @@ pub mod backend;
 pub(crate) mod blocking;
 pub(crate) mod body_limiter;
 pub(crate) mod browser;
+mod changes;
 pub(crate) mod dashboard;
 pub(crate) mod extract;
 pub(crate) mod freshness;

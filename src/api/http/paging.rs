@@ -182,6 +182,11 @@ pub fn take<T, K: AsRef<[u8]>>(
     (page_items, next_token)
 }
 
+/// Returns whether `name`, which must be lowercase, contains `text` in any case. Returns `true` if `text` is `None`.
+pub(crate) fn name_contains(name: &str, text: Option<&str>) -> bool {
+    text.is_none_or(|text| name.contains(&*text.to_lowercase()))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

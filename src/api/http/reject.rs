@@ -2,8 +2,6 @@
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
-use std::sync::Arc;
-
 use ampora_raft::outcome::{Outcome, RegionRejection, Rejection};
 
 use crate::http::backend::{ClusterError, ProposeError};
@@ -122,44 +120,9 @@ pub(crate) fn read_error(error: &std::io::Error) -> Problem {
     Problem::new(Code::Internal, "a stored body could not be read")
 }
 
-/// Validates the name of a configuration or group.
-///
-/// # Errors
-///
-/// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
-pub(crate) fn validate_name(name: &str) -> Result<Arc<str>, Problem> {
-    let first = name.bytes().next();
-    let has_valid_start = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    let has_valid_bytes = name
-        .bytes()
-        .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-'));
-    if has_valid_start && has_valid_bytes && name.len() <= NAME_BYTES_MAX {
-        return Ok(Arc::from(name));
-    }
-    Err(Problem::at(
-        Code::ValidationFailed,
-        "/path/name",
-        "a name must have 1 to 63 characters of a-z, 0-9, '.', '_' and '-', and begin with a \
-         letter or digit",
-    ))
-}
-
-/// Maximum length of a name in bytes.
-const NAME_BYTES_MAX: usize = 63;
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn names_must_match_the_documented_pattern() {
-        for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
-            assert!(validate_name(valid).is_ok(), "{valid}");
-        }
-        for invalid in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
-            assert!(validate_name(invalid).is_err(), "{invalid}");
-        }
-    }
 
     #[test]
     fn a_proposal_with_an_unknown_outcome_may_have_taken_effect() {

@@ -11,6 +11,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
 use ampora_rest::agents::AgentState;
+use ampora_rest::rollouts::RolloutState;
 use ampora_rollouts::phase;
 
 use crate::Api;
@@ -92,12 +93,12 @@ async fn update_gauges(api: &Api) {
 }
 
 fn set_rollout_gauges(fleet: &Fleet) {
-    let mut counts = BTreeMap::from(phase::STATES.map(|state| (state, 0_u32)));
+    let mut counts = BTreeMap::from_iter(RolloutState::ALL.iter().map(|state| (state.clone(), 0_u32)));
     for record in fleet.rollout_records(None) {
         *counts.entry(phase::state(fleet, record)).or_default() += 1;
     }
     for (state, count) in counts {
-        metrics::gauge!(names::ROLLOUTS, "state" => state).set(count);
+        metrics::gauge!(names::ROLLOUTS, "state" => state.to_string()).set(count);
     }
 }
 

@@ -11,7 +11,6 @@ pub(crate) mod configurations;
 pub(crate) mod dispatches;
 pub(crate) mod enrollment_tokens;
 pub(crate) mod events;
-pub(crate) mod findings;
 pub(crate) mod gauges;
 pub(crate) mod groups;
 pub(crate) mod onboarding;
@@ -30,17 +29,21 @@ pub(crate) fn routes() -> Vec<Route> {
     let resources = [
         activity::routes(),
         agents::routes(),
+        apply::routes(),
         audit::routes(),
-        dispatches::routes(),
-        events::routes(),
-        onboarding::routes(),
-        summary::routes(),
         capacity::routes(),
         cluster::routes(),
+        configurations::routes(),
+        dispatches::routes(),
         enrollment_tokens::routes(),
+        events::routes(),
+        groups::routes(),
+        onboarding::routes(),
         probes::routes(),
         regions::routes(),
+        rollouts::routes(),
         session::routes(),
+        summary::routes(),
         tokens::routes(),
     ];
     resources.into_iter().flatten().collect()

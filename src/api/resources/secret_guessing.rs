@@ -4,13 +4,14 @@
 //! A glob such as `url=~'*:a*'` would reveal a password character by character, even though the
 //! name of the label is harmless.
 
+use ampora_changes::names::parse_selector;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{AgentRecord, Role};
 use ampora_raft::selector::{Expr, Field, Key, Term, Test};
 use ampora_view::redact;
 
 use crate::http::problem::{Code, Problem};
-use crate::resources::agents::{authorize_selector, parse_selector};
+use crate::resources::agents::authorize_selector;
 
 /// The number of records that are checked before the task yields to the runtime.
 const RECORDS_PER_YIELD: usize = 64;

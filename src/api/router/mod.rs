@@ -1,6 +1,5 @@
 //! The top layer of the API: the router with its middleware, the listeners, and the OpenAPI document.
 
-pub(crate) mod legacy;
 pub(crate) mod openapi;
 #[cfg(test)]
 mod paging_tests;
@@ -30,7 +29,7 @@ use crate::resources::{self, regions};
 
 /// Returns all routes of the admin listener.
 pub(crate) fn routes() -> Vec<Route> {
-    [resources::routes(), openapi::routes(), legacy::routes()].into_iter().flatten().collect()
+    [resources::routes(), openapi::routes()].into_iter().flatten().collect()
 }
 
 /// Returns the routes for probes and metrics, which can also be served on the separate address `metrics.listen`.

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use ampora_api::check_files;
+use ampora_collector::files::check_files;
 use ampora_collector::yaml;
 use ampora_proto::config::{File, Files};
 use bytes::Bytes;
@@ -105,7 +105,7 @@ fn check_locally(files: &[InputFile]) -> Result<Value, ClientError> {
     });
     let files = Files::new(files.collect());
     let files = files.map_err(|error| ClientError::Usage(error.to_string()))?;
-    serde_json::to_value(check_files(&files)).map_err(|error| ClientError::Usage(error.to_string()))
+    serde_json::to_value(check_files(&files).report).map_err(|error| ClientError::Usage(error.to_string()))
 }
 
 async fn check_on_node(client: &Client, group: &str, files: &[InputFile]) -> Result<Value, ClientError> {

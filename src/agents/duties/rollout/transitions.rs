@@ -8,6 +8,7 @@ use ampora_base::telemetry::names;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::records::{Gate, RolloutRecord};
+use ampora_rest::rollouts::RolloutState;
 use ampora_rollouts::phase;
 use metrics::counter;
 
@@ -15,7 +16,7 @@ use metrics::counter;
 #[derive(Debug)]
 pub(super) struct Transitions {
     /// The state of each open rollout, and the gate that it has reached, if any.
-    open: BTreeMap<RolloutId, (&'static str, Option<Gate>)>,
+    open: BTreeMap<RolloutId, (RolloutState, Option<Gate>)>,
     newest: Option<RolloutId>,
 }
 
@@ -34,10 +35,11 @@ impl Transitions {
         let started = fleet.rollout_records(None).take_while(|record| Some(record.id) > before.newest);
         let previously_open = before.open.keys().filter_map(|id| fleet.rollout_record(*id));
         for record in started.chain(previously_open) {
-            let (from, previous_gate) = before.open.get(&record.id).copied().unwrap_or(("none", None));
+            let (from, previous_gate) =
+                before.open.get(&record.id).map_or(("none", None), |(state, gate)| (state.as_str(), *gate));
             let to = phase::state(fleet, record);
-            if from != to {
-                counter!(names::ROLLOUT_TRANSITIONS, "from" => from, "to" => to).increment(1);
+            if from != to.as_str() {
+                counter!(names::ROLLOUT_TRANSITIONS, "from" => from.to_owned(), "to" => to.to_string()).increment(1);
             }
             if let (None, Some(gate)) = (previous_gate, record.gate) {
                 counter!(names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).increment(1);

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use ampora_changes::names::parse_selector;
 use ampora_live::query::AgentFilter;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::Selector;
 use ampora_view::redact;
 
-use super::parse_selector;
 use crate::http::extract::invalid_parameter;
 use crate::http::problem::{Code, Problem};
 
@@ -34,20 +34,6 @@ pub(crate) fn parse_filter(text: Option<&str>, pointer: &str, role: Role) -> Res
 /// Parses the query parameter `filter`. An empty one matches all agents, like an empty search field.
 pub(crate) fn query_filter(text: Option<&str>, role: Role) -> Result<AgentFilter, Problem> {
     parse_filter(text.filter(|text| !text.is_empty()), "/query/filter", role)
-}
-
-/// Parses the selector of a group.
-///
-/// # Errors
-/// 422 if it is invalid or uses a key that is reserved for filters.
-pub(crate) fn parse_group_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
-    let selector = parse_selector(text, pointer)?;
-    let Some(key) = selector.reserved_key() else {
-        return Ok(selector);
-    };
-    let detail =
-        format!("`{key}` is reserved for filters; for a label of this name write `reported.{key}` or `server.{key}`");
-    Err(Problem::at(Code::ReservedKey, pointer, detail))
 }
 
 /// Splits a comma-separated query parameter into its distinct items.

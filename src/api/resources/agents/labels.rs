@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_changes::impact::agent_would_change;
 use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
@@ -22,8 +23,6 @@ use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
 use crate::http::reject::outcome_error;
-use crate::resources::groups::agent_would_change;
-use crate::resources::groups::dry_run::apply_to_copy;
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(super) async fn put_labels(
@@ -60,7 +59,7 @@ async fn set_labels(
     let dry_run = query.dry_run == Some(true);
     if dry_run || query.max_affected.is_some() {
         let before = api.backend.view();
-        let (after, _) = apply_to_copy(api, &before, write.step_origin(), &proposal)?;
+        let (after, _) = api.change_context(write.step_origin()).apply_to_copy(&before, &proposal)?;
         let record = after.fleet.agent(uid);
         let is_config_changed = record.is_some_and(|record| agent_would_change(&before.fleet, &after.fleet, record));
         let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));

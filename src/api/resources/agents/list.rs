@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_changes::names::parse_selector;
 use ampora_live::index::{AgentIndex, IndexedAgent, Trigrams};
 use ampora_live::query::{AgentFilter, Order, SortKey, contains_ignoring_case};
 use ampora_live::row::agent_row;
@@ -16,7 +17,7 @@ use axum::{Extension, Json};
 use super::faults::FaultCache;
 use super::filter::{parse_uids, query_filter, split_list};
 use super::response::{AgentPresenter, redacted_for};
-use super::{authorize_selector, parse_selector, past};
+use super::{authorize_selector, past};
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::invalid_parameter;

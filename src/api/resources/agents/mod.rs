@@ -28,7 +28,6 @@ use ampora_base::tasks::heavy;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::proposal::{NoteRead, RawBody};
 use ampora_raft::records::{AgentRecord, Role};
-use ampora_raft::selector::Selector;
 use ampora_rest::agents::{
     Agent, BodyQuery, COUNT_AGENTS, Components, DELETE_LABELS, EffectiveConfig, FORGET_AGENT, HealthTree,
     LIST_AGENT_HISTORY, LIST_AGENTS, PUT_LABELS, SHOW_ADOPTION, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS,
@@ -44,12 +43,9 @@ use self::raw::RawAccess;
 use crate::Api;
 use crate::http::backend::{ReportedBodyRef, ReportedKind, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
-use crate::http::problem::{Code, Problem, ProblemDetail};
+use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
-
-/// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
-pub(crate) const STRIDE: usize = 1024;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -127,22 +123,6 @@ fn labels_route(route: Route) -> Route {
     route
         .returns(200, "The updated agent, or a preview with `dry_run`")
         .errors(&[Code::AgentNotFound, Code::TooManyAffected])
-}
-
-/// Parses a selector in a request.
-///
-/// # Errors
-///
-/// Returns 422 with the position of the syntax error.
-pub(crate) fn parse_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
-    Selector::parse(text).map_err(|error| {
-        Problem::new(Code::InvalidSelector, &error.message).with(ProblemDetail {
-            pointer: Some(pointer.to_owned()),
-            line: Some(1),
-            column: Some(error.offset as u64 + 1),
-            detail: error.message,
-        })
-    })
 }
 
 /// Prevents viewers from selecting by redacted labels. With glob patterns, a viewer could otherwise guess their values

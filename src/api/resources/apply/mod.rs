@@ -3,96 +3,64 @@
 //! The whole request is first carried out on a copy of the fleet, so invalid input changes nothing.
 //! Then each change is proposed separately, on the condition that its object has not changed since.
 
-mod impact;
-mod plan;
-mod response;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ampora_changes::apply::{ApplyStep, plan};
+use ampora_changes::impact::check_limit;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{DeleteConfiguration, Proposal};
+use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult};
+use ampora_rest::changes::ChangeQuery;
 use axum::Json;
 use axum::extract::{Request, State};
-use http::Method;
-use serde::Deserialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
-use self::plan::ApplyStep;
-use self::response::ApplyResult;
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::resources::configurations::{self, upload::NewVersion};
-use crate::resources::groups::PutGroupBody;
-use crate::resources::groups::dry_run::ChangeQuery;
-use crate::router::legacy::Operation;
-
-pub(crate) const PATH: &str = "/api/v1/apply";
+use crate::http::route::{OPERATOR, Route};
+use crate::resources::configurations::delete_configuration;
 
 /// The multiplier for the usual limit on request bodies. This request holds many versions, so it may have 8 MiB.
 const BODY_LIMIT_FACTOR: usize = 4;
 
-/// The configurations and groups that should exist.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct ApplyRequest {
-    /// The newest version of each configuration, by name.
-    #[serde(default)]
-    configurations: BTreeMap<String, NewVersion>,
-    /// The groups by name. Unlike in `PUT /groups/{name}`, omitted fields are reset to their defaults.
-    #[serde(default)]
-    groups: BTreeMap<String, PutGroupBody>,
-    /// Deletes the configurations and groups that are not listed.
-    #[serde(default)]
-    prune: bool,
-    /// Stores versions even if the check finds errors in their pipelines.
-    #[serde(default)]
-    allow_errors: bool,
-    /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.
-    #[schema(value_type = Option<Vec<String>>)]
-    planned: Option<BTreeSet<String>>,
-}
-
-/// Returns the OpenAPI operation of this module.
-pub(crate) fn operation() -> Operation {
-    Operation::old_write(Method::POST, PATH, "apply", "Apply a set of configurations and groups")
-        .tag("configurations")
-        .description(
-            "Checks everything before it changes anything. `max_affected` limits all changes \
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::write(APPLY, OPERATOR, apply)
+            .tag("configurations")
+            .description(
+                "Checks everything before it changes anything. `max_affected` limits all changes \
              together. The changes are separate log entries: if the request is interrupted, it \
              fails with `outcome_unknown`, and sending it again makes the remaining ones. The body \
              is limited to 8 MiB. Locations of errors count files in the order of their names.",
-        )
-        .query::<ChangeQuery>()
-        .json_body::<ApplyRequest>(&json!({
-            "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
-            "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}}},
-        }))
-        .response::<ApplyResult>(200, "The changes that were made, or the plan with `dry_run`")
-        .errors(&[
-            Code::BodyIncomplete,
-            Code::ComponentsMissing,
-            Code::ConfigurationInUse,
-            Code::ConfigurationNotFound,
-            Code::EmptyConfiguration,
-            Code::GroupNotFound,
-            Code::InvalidSelector,
-            Code::InvalidYaml,
-            Code::PreconditionFailed,
-            Code::ReservedKey,
-            Code::TooManyAffected,
-            Code::VariablesMissing,
-            Code::VersionNotFound,
-        ])
+            )
+            .example(json!({
+                "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
+                "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}}},
+            }))
+            .returns(200, "The changes that were made, or the plan with `dry_run`")
+            .errors(&[
+                Code::BodyIncomplete,
+                Code::ComponentsMissing,
+                Code::ConfigurationInUse,
+                Code::ConfigurationNotFound,
+                Code::EmptyConfiguration,
+                Code::GroupNotFound,
+                Code::InvalidSelector,
+                Code::InvalidYaml,
+                Code::PreconditionFailed,
+                Code::ReservedKey,
+                Code::TooManyAffected,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+    ]
 }
 
-/// `POST /apply`.
-pub(crate) async fn apply(
+async fn apply(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     request: Request,
@@ -106,12 +74,12 @@ pub(crate) async fn apply(
     }
     let planned_ids = declared_state.planned.take();
     api.backend.read_barrier().await?;
-    let (steps, mut result) = plan::plan(&api, write.step_origin(), declared_state).await?;
-    query.check(result.affected)?;
+    let context = api.change_context(write.step_origin());
+    let (steps, mut result) = plan(&context, api.backend.view(), declared_state).await?;
+    check_limit(result.affected, query.max_affected)?;
     let is_unplanned = |step: &&ApplyStep| planned_ids.as_ref().is_some_and(|ids| !ids.contains(&step.change.id));
     if let Some(step) = steps.iter().find(is_unplanned) {
-        let detail =
-            format!("the {} {} was changed after the plan was made", step.change.kind.name(), step.change.name);
+        let detail = format!("the {} {} was changed after the plan was made", step.change.kind, step.change.name);
         return Err(Problem::new(Code::PreconditionFailed, detail));
     }
     result.dry_run = query.is_dry_run();
@@ -133,8 +101,7 @@ async fn propose_step(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Re
     write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &step.change.id));
     for proposal in step.proposals.iter().cloned() {
         if let Proposal::DeleteConfiguration(DeleteConfiguration { name }) = &proposal {
-            let name = PathParams(name.to_string());
-            configurations::delete(State(api.clone()), name, write.clone()).await?;
+            delete_configuration(api, &write, name).await?;
             continue;
         }
         let committed = if matches!(proposal, Proposal::StageBody(_)) {

@@ -17,6 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_changes::scan::STRIDE;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{self, AgentRecord, ConfigStatus};
 use ampora_rest::agents::AgentState;
@@ -30,7 +31,7 @@ use crate::http::backend::{Progress, RaftStatus, View};
 use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::{AgentPresenter, STRIDE};
+use crate::resources::agents::AgentPresenter;
 
 pub(super) fn routes() -> Vec<Route> {
     let status = Route::new(SHOW_CLUSTER, VIEWER, show)

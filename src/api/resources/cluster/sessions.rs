@@ -3,6 +3,7 @@
 //! A node *claims* a session when the agent connects to it. The session's *fence* is a number that increases with each
 //! claim, so that writes from a previous owner can be rejected.
 
+use ampora_changes::scan::STRIDE;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Session};
@@ -16,7 +17,6 @@ use crate::http::extract::QueryParams;
 use crate::http::paging::{ListKind, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::STRIDE;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

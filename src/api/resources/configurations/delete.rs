@@ -16,26 +16,30 @@ use crate::http::reject::outcome_error;
 /// at most 1000, so this is enough.
 const STEPS_MAX: usize = 256;
 
-/// `DELETE /configurations/{name}`.
-pub(crate) async fn delete(
+pub(super) async fn delete(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let name: Arc<str> = name.into();
-    let proposal = || Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(&name) });
-    let mut committed = write.propose(&api, proposal()).await?;
+    delete_configuration(&api, &write, &name.into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Proposes the deletion of a configuration until none of its versions is left.
+pub(crate) async fn delete_configuration(api: &Api, write: &WriteRequest, name: &Arc<str>) -> Result<(), Problem> {
+    let proposal = || Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(name) });
+    let mut committed = write.propose(api, proposal()).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
         };
         if !more {
-            return Ok(StatusCode::NO_CONTENT);
+            return Ok(());
         }
         // Only the first step creates an audit record.
         committed = api.backend.propose(write.step_origin(), proposal()).await?;
         if matches!(committed.outcome, Outcome::Rejected(Rejection::UnknownConfiguration(_))) {
-            return Ok(StatusCode::NO_CONTENT);
+            return Ok(());
         }
     }
     let detail = "versions of the configuration are left: delete it again";

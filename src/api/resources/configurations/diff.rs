@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::tasks::Tasks;
+use ampora_changes::versions::{find_configuration, read_files};
 use ampora_proto::config::{File, Files};
+use ampora_rest::configurations::{DiffOmission, DiffQuery, FileChange, FileDiff, VersionDiff};
 use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
 use similar::TextDiff;
-use utoipa::{IntoParams, ToSchema};
 
-use super::{audit_raw_read, authorize_raw, find_configuration, find_version, read_files};
+use super::{audit_raw_read, authorize_raw, find_named_version};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
@@ -34,60 +34,18 @@ const NEW_SECRET_SUFFIX: &str = " (new)";
 /// The number of unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 3;
 
-/// The versions to compare.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DiffQuery {
-    /// The number of a version, or `newest`.
-    #[param(value_type = String, required, pattern = "^([1-9][0-9]{0,8}|newest)$", example = "1")]
-    from: Option<String>,
-    /// The number of a version, or `newest`.
-    #[param(value_type = String, required, pattern = "^([1-9][0-9]{0,8}|newest)$", example = "newest")]
-    to: Option<String>,
-    /// Disables redaction. Requires the operator role, and creates an audit record first.
-    raw: Option<bool>,
-}
-
-/// The differences between two versions of a configuration.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct VersionDiff {
-    /// All files of either version.
-    files: Vec<FileDiff>,
-    from: u32,
-    name: String,
-    /// Whether secrets are redacted; false if `raw` was set.
-    redacted: bool,
-    to: u32,
-}
-
-/// The differences in one file.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct FileDiff {
-    /// `added`, `removed`, `same` or `changed`.
-    change: &'static str,
-    /// A unified diff; empty if the file is unchanged.
-    diff: Option<String>,
-    from_content_type: Option<String>,
-    name: String,
-    /// The reason why the diff is omitted: `too_large` or `not_text`.
-    omitted: Option<&'static str>,
-    /// Whether only secrets differ. New secrets are marked in the diff.
-    only_secrets: bool,
-    to_content_type: Option<String>,
-}
-
 /// `GET /configurations/{name}/diff?from=&to=`.
-pub(crate) async fn diff(
+pub(super) async fn diff(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<DiffQuery>,
     reader: ReadRequest,
 ) -> Result<Json<VersionDiff>, Problem> {
     let is_raw = authorize_raw(query.raw, &reader)?;
-    let (configuration, _) = find_configuration(&api, &name)?;
+    let configuration = find_configuration(&api.backend.view().fleet, &name)?.clone();
     let look_up_version = |text: Option<String>, pointer: &str| {
         let missing = || Problem::at(Code::InvalidParameter, pointer, "from and to are required");
-        find_version(&configuration, &text.ok_or_else(missing)?, pointer)
+        find_named_version(&configuration, &text.ok_or_else(missing)?, pointer)
     };
     let from = look_up_version(query.from, "/query/from")?;
     let to = look_up_version(query.to, "/query/to")?;
@@ -134,31 +92,31 @@ fn compare_file(
     bytes_left: &mut usize,
 ) -> FileDiff {
     let change = match sides {
-        [None, _] => "added",
-        [_, None] => "removed",
-        [Some(old), Some(new)] if old == new => "same",
-        [Some(_), Some(_)] => "changed",
+        [None, _] => FileChange::Added,
+        [_, None] => FileChange::Removed,
+        [Some(old), Some(new)] if old == new => FileChange::Same,
+        [Some(_), Some(_)] => FileChange::Changed,
     };
     let texts = sides.map(|side| side.map_or(Ok(""), |file| std::str::from_utf8(&file.body)));
     let mut only_secrets = false;
     let (diff, omitted) = match texts {
-        _ if change == "same" => (Some(String::new()), None),
+        _ if change == FileChange::Same => (Some(String::new()), None),
         [Ok(old), Ok(new)] => {
             let text = if is_raw {
                 unified_diff([old, new], paths, timeout)
             } else {
                 let output = redacted_diff([old, new], paths, timeout);
-                only_secrets = change == "changed" && output.only_secrets;
+                only_secrets = change == FileChange::Changed && output.only_secrets;
                 output.text
             };
             if text.len() <= *bytes_left {
                 *bytes_left -= text.len();
                 (Some(text), None)
             } else {
-                (None, Some("too_large"))
+                (None, Some(DiffOmission::TooLarge))
             }
         }
-        [Err(_), _] | [_, Err(_)] => (None, Some("not_text")),
+        [Err(_), _] | [_, Err(_)] => (None, Some(DiffOmission::NotText)),
     };
     let [from_content_type, to_content_type] = sides.map(|side| side.map(|file| file.content_type.clone()));
     FileDiff { change, diff, from_content_type, name: name.to_owned(), omitted, only_secrets, to_content_type }
@@ -268,7 +226,7 @@ mod tests {
         let (old, new) = (lines(1), lines(2));
         let diffs = compare(&labels, &files(&[("", &old)]), &files(&[("", &new)]), true);
         let elapsed = SystemClock.elapsed(started);
-        assert_eq!(diffs[0].change, "changed");
+        assert_eq!(diffs[0].change, FileChange::Changed);
         assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
     }
 

@@ -9,6 +9,7 @@ mod target;
 
 use std::sync::Arc;
 
+use ampora_changes::scan::STRIDE;
 use ampora_proto::capabilities::agent;
 use ampora_raft::fleet::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
 use ampora_raft::ids::{DispatchId, InstanceUid};
@@ -38,7 +39,6 @@ use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
 use crate::http::route::{OPERATOR, Route, VIEWER};
-use crate::resources::agents::STRIDE;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

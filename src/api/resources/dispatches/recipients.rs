@@ -1,5 +1,6 @@
 //! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
 
+use ampora_changes::scan::STRIDE;
 use ampora_live::index::AgentIndex;
 use ampora_raft::fleet::supports_action;
 use ampora_raft::ids::InstanceUid;
@@ -8,7 +9,6 @@ use ampora_rest::agents::AgentState;
 use ampora_rest::dispatches::{DispatchDryRun, SkipReason, SkippedAgents};
 
 use crate::http::problem::{Code, Problem};
-use crate::resources::agents::STRIDE;
 
 /// The chosen agents, divided by whether the instruction reaches them.
 #[derive(Debug, Default)]

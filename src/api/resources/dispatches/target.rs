@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_changes::names::parse_selector;
+use ampora_changes::scan::STRIDE;
 use ampora_raft::bulk::FIRST_BATCH;
 use ampora_raft::fleet::limits::DELIVERIES_STEP;
 use ampora_raft::ids::{DispatchId, InstanceUid};
@@ -21,7 +23,6 @@ use crate::http::extract::WriteRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
 use crate::resources::agents::filter::parse_filter;
-use crate::resources::agents::{STRIDE, parse_selector};
 
 /// Maximum number of UIDs in `agents`.
 const AGENTS_MAX: usize = 10_000;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_changes::members::count_members_by_group;
 use ampora_live::events::{AgentChange, EventBatch, EventId, LiveEvent, Subject};
 use ampora_live::index::AgentIndex;
 use ampora_raft::ids::NodeId;
@@ -162,10 +163,8 @@ impl BatchBuilder<'_> {
                 Some(after) => {
                     let using_groups =
                         using_groups.get_or_insert_with(|| configurations::groups_by_configuration(&self.new.index));
-                    let item = configurations::response::ConfigurationSummary::of(
-                        after,
-                        using_groups.remove(&name).unwrap_or_default(),
-                    );
+                    let item =
+                        configurations::configuration_summary(after, using_groups.remove(&name).unwrap_or_default());
                     self.add(LiveKind::ConfigurationCreated, &item);
                 }
             }
@@ -176,11 +175,11 @@ impl BatchBuilder<'_> {
     fn add_group_events(&mut self) {
         let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
         let names = new.changed_groups(old);
-        let mut member_counts = groups::count_members_by_group(&self.new.index, &names);
+        let mut member_counts = count_members_by_group(&self.new.index, &names);
         for name in names {
             if let Some(group) = new.group(&name) {
                 let member_counts = member_counts.remove(&name).unwrap_or_default();
-                let item = |role| groups::GroupBody::of(new, group, &member_counts).redacted_for(role);
+                let item = |role| groups::group_body(new, group, &member_counts, role);
                 self.events.push(LiveEvent::by_role(LiveKind::GroupChanged, now.wall_ms, item));
             } else {
                 self.add(LiveKind::GroupDeleted, &json!({"name": name}));
@@ -188,7 +187,7 @@ impl BatchBuilder<'_> {
             self.unreported.remove(&Subject::Group(name));
         }
         for record in new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout_record(id)) {
-            self.add(LiveKind::RolloutChanged, &rollouts::response::RolloutBody::of(new, record, now));
+            self.add(LiveKind::RolloutChanged, &rollouts::rollout_body(new, record, now));
         }
     }
 

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use ampora_changes::scan::STRIDE;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, VersionRef};
 use ampora_view::redact;
 
 use crate::Api;
-use crate::resources::agents::{STRIDE, body_ref};
+use crate::http::backend::ReportedBodyRef;
 
 /// Maximum number of distinct effective configurations to read.
 const SAMPLE_SIZE: usize = 4;
@@ -54,7 +55,7 @@ async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<S
             break;
         }
         read_hashes.push(hash);
-        let files = api.backend.reported_files(body_ref(record, hash)).await;
+        let files = api.backend.reported_files(ReportedBodyRef { hash, home: record.home }).await;
         let files = files.ok().flatten().unwrap_or_default();
         if files.iter().all(|file| !file.name.is_empty())
             && let Some(file) = files.first()

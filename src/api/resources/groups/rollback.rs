@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use ampora_raft::proposal::{LiftQuarantine, Proposal, RevertGroup};
+use ampora_rest::changes::ChangeQuery;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::dry_run::ChangeQuery;
 use super::{change_group, current_revision};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
@@ -14,7 +14,7 @@ use crate::http::precondition;
 use crate::http::problem::Problem;
 
 /// Offers the quarantined version again, starting with ten agents.
-pub(crate) async fn lift(
+pub(super) async fn lift(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
@@ -27,7 +27,7 @@ pub(crate) async fn lift(
 }
 
 /// Reverts the group to its previously settled version, on all members at once.
-pub(crate) async fn revert(
+pub(super) async fn revert(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
+use ampora_changes::versions::{find_configuration, find_version, read_files};
 use ampora_proto::config::encode_files;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Grant;
 use ampora_regions::wire::{self, ExportedRollout};
 use ampora_rest::between_regions::{IMPORT_ROLLOUT, OPERATOR_HEADER};
+use ampora_rest::changes::ChangeQuery;
 use ampora_rest::endpoint::{self, IDEMPOTENCY_KEY};
+use ampora_rest::groups::Assignment;
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -26,9 +29,6 @@ use crate::Api;
 use crate::http::auth::grant;
 use crate::http::extract::{TOKEN_SEPARATOR, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::resources::configurations::{find_configuration, find_version, read_files};
-use crate::resources::groups::NewAssignment;
-use crate::resources::groups::dry_run::ChangeQuery;
 
 /// The time limit for a write request, which may include the files of a version.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -93,18 +93,18 @@ pub(super) async fn send_rollout_command(
 pub(crate) async fn start_rollout(
     api: &Api,
     region: &str,
-    assignment: &NewAssignment,
+    assignment: &Assignment,
     query: ChangeQuery,
     write: &WriteRequest,
 ) -> Result<Response, Problem> {
     let remote = api.remote(region)?;
     remote.check_reachable().map_err(|error| remote.to_missing_region(api, &error))?;
-    let (configuration, _) = find_configuration(api, &assignment.name)?;
-    let number = assignment.version.unwrap_or(configuration.newest);
-    let version = find_version(&configuration, &number.to_string(), "/configuration/version")?;
+    let configuration = find_configuration(&api.backend.view().fleet, &assignment.name)?.clone();
+    let version = find_version(&configuration, assignment.version)?;
+    let number = version.number;
     let mut rollout: Value = write.json()?;
     rollout["configuration"] = json!({"name": assignment.name, "version": number});
-    rollout["max_affected"] = json!(query.max_affected());
+    rollout["max_affected"] = json!(query.max_affected);
     let send = |files| {
         let body = json!(ExportedRollout { rollout: &rollout, hash: version.hash.to_string(), files });
         let request = IMPORT_ROLLOUT.call().raw_body("application/json", body.to_string().into()).request;

@@ -27,7 +27,6 @@ use crate::http::auth::grant::{self, InvitedCluster, RegionKey};
 use crate::http::extract::{self, ClientAddr, RequestId};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{OPERATOR, Route};
-use crate::resources::groups::dry_run::apply_to_copy;
 use crate::resources::rollouts;
 use crate::resources::summary::summarize;
 
@@ -70,7 +69,7 @@ async fn accept(
         RegionStep::Accept(key, validate_roster(&acceptance.roster)?),
     );
     // Apply the proposal to a copy first, so that a used or expired token causes no write to the Raft log.
-    apply_to_copy(&api, &view, origin(&parts, name), &proposal)?;
+    api.change_context(origin(&parts, name)).apply_to_copy(&view, &proposal)?;
     if own_name != acceptance.region {
         return Err(Problem::new(
             Code::RegionNameClash,

@@ -24,7 +24,6 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route, VIEWER};
-use crate::resources::groups::dry_run::apply_to_copy;
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
 /// log.
@@ -76,7 +75,8 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
         let own_name = api.cluster_name(&view.fleet);
         let add_region =
             |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));
-        apply_to_copy(&api, &view, write.step_origin(), &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
+        api.change_context(write.step_origin())
+            .apply_to_copy(&view, &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
         let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
         let refused = |error| acceptance_error(&name, &error);
         let contact = accept(&api, &write, &link, own_name).await.map_err(refused)?;

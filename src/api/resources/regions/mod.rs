@@ -23,7 +23,7 @@ use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
 
 pub(crate) use self::events::RegionWatch;
 pub(crate) use self::export::start_rollout;
-pub(crate) use self::spec::{describe_fields, describe_parameter};
+pub(crate) use self::spec::describe_parameter;
 pub(crate) use self::target::route_by_region;
 use crate::Api;
 use crate::http::backend::Committed;

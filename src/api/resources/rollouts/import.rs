@@ -6,6 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ampora_changes::Safeguards;
+use ampora_changes::files::validate_files;
+use ampora_changes::members::visit_members;
+use ampora_changes::names::{parse_selector, validate_name};
+use ampora_changes::rollouts::plan::to_proposal;
+use ampora_changes::versions::{file_metadata, is_stored, staging_proposals};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
@@ -13,24 +19,20 @@ use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
 use ampora_raft::records::{Gate, GateAction, Gates};
 use ampora_regions::wire::ExportedRollout;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::rollout_plans::NewRollout;
 use ampora_view::redact;
-use axum::Json;
 use axum::extract::State;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::plan::invalid;
-use super::preview::{RolloutPreview, visit_members};
-use super::start::{NewRollout, RolloutStarter, created_response};
+use super::start::{RolloutStarter, created_response, preview_response};
 use crate::Api;
 use crate::http::auth::grant::InvitedCluster;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::{outcome_error, validate_name};
-use crate::resources::agents::parse_selector;
-use crate::resources::configurations::{check, file_metadata, staging_proposals};
-use crate::resources::groups::dry_run::{ChangeQuery, apply_to_copy};
+use crate::http::reject::outcome_error;
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -46,27 +48,33 @@ pub(crate) async fn import(
 ) -> Result<Response, Problem> {
     let ExportedRollout::<NewRollout> { rollout, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
-    if query.max_affected().is_none() && !query.is_dry_run() {
-        return Err(invalid("/max_affected", "a rollout in another region needs max_affected"));
+    if query.max_affected.is_none() && !query.is_dry_run() {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/max_affected",
+            "a rollout in another region needs max_affected",
+        ));
     }
     api.backend.read_barrier().await?;
     let fleet = api.backend.view().fleet;
     if let Some(outcome) = write.earlier_outcome(&fleet)? {
         return created_response(&api, outcome);
     }
-    let mut start = rollout.to_proposal(api.backend.now().wall_ms)?;
+    let mut start = to_proposal(&rollout, api.backend.now().wall_ms)?;
     check_plan(&start, rollout.allow_missing)?;
     check_members(&fleet, &invited, &start).await?;
     let comment = format!("{}@{} of {}", start.configuration, start.version.take().unwrap_or_default(), invited.name);
     let name = format!("{}.{}", invited.name, start.configuration);
-    start.configuration =
-        validate_name(&name).map_err(|_| invalid("/configuration/name", &format!("the name {name} is too long")))?;
-    let starter = RolloutStarter { api: &api, write: &write, query, allow_missing: false };
+    start.configuration = validate_name(&name, "").map_err(|_| {
+        Problem::at(Code::ValidationFailed, "/configuration/name", format!("the name {name} is too long"))
+    })?;
+    let starter = RolloutStarter { api: &api, write: &write, safeguards: Safeguards { query, allow_missing: false } };
     if let Some(encoded) = files {
         check_destination(&fleet, &invited.name, &name)?;
         let files = STANDARD.decode(encoded).ok().and_then(|bytes| config::decode_files(bytes.into()).ok());
         let files = files.filter(|files| hex::encode(config::hash(files)) == hash);
-        let files = files.ok_or_else(|| invalid("/files", "the files do not have this hash"))?;
+        let files =
+            files.ok_or_else(|| Problem::at(Code::ValidationFailed, "/files", "the files do not have this hash"))?;
         return store_version(&starter, start, files, &comment).await;
     }
     let version = fleet
@@ -184,12 +192,11 @@ async fn store_version(
     files: Files,
     comment: &str,
 ) -> Result<Response, Problem> {
-    let RolloutStarter { api, write, query, .. } = *starter;
-    check::validate_files(&files, false).await?;
+    let RolloutStarter { api, write, safeguards } = *starter;
+    validate_files(&files, false).await?;
     let hash = ConfigHash(config::hash(&files));
     let mut view = api.backend.view();
-    let is_stored = view.fleet.body(&hash).is_some_and(|body| body.references > 0);
-    let mut proposals = if is_stored { Vec::new() } else { staging_proposals(hash, &files)? };
+    let mut proposals = if is_stored(&view.fleet, hash) { Vec::new() } else { staging_proposals(hash, &files)? };
     proposals.push(Proposal::CreateVersion(CreateVersion {
         configuration: start.configuration.clone(),
         hash,
@@ -198,11 +205,11 @@ async fn store_version(
         after: None,
     }));
     for proposal in &proposals {
-        (view, _) = apply_to_copy(api, &view, write.step_origin(), proposal)?;
+        (view, _) = api.change_context(write.step_origin()).apply_to_copy(&view, proposal)?;
     }
     let (_, dry_run) = starter.prepare(&view, &mut start, &BTreeMap::from([(hash, files)])).await?;
     let dry_run = dry_run.ok_or_else(|| Problem::new(Code::Internal, "the rollout was not tried"))?;
-    if !query.is_dry_run() {
+    if !safeguards.query.is_dry_run() {
         for proposal in proposals {
             let audited = proposal.by_operator(write.client.0.to_string().into());
             if let rejected @ Outcome::Rejected(_) = api.backend.propose(write.step_origin(), audited).await?.outcome {
@@ -210,5 +217,5 @@ async fn store_version(
             }
         }
     }
-    Ok(Json(RolloutPreview::of(dry_run).await?).into_response())
+    preview_response(dry_run).await
 }

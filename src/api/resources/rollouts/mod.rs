@@ -1,10 +1,8 @@
 //! `/rollouts`: starts, lists and controls rollouts, which move a group of agents to another configuration version.
 
 mod import;
-mod plan;
-mod preview;
-pub(crate) mod response;
-mod spec;
+mod response;
+mod routes;
 mod stages;
 mod start;
 #[cfg(test)]
@@ -13,49 +11,30 @@ mod tests;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
-use ampora_rollouts::phase::{self, STATES};
+use ampora_rest::rollouts::{AdvanceQuery, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
+use ampora_rollouts::phase;
 use axum::extract::State;
 use axum::{Extension, Json};
-use serde::Deserialize;
-use utoipa::IntoParams;
 
 pub(crate) use self::import::import;
-use self::response::{RolloutBody, RolloutList};
-pub(crate) use self::spec::operations;
-pub(crate) use self::start::start;
+pub(crate) use self::response::rollout_body;
+pub(super) use self::routes::routes;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::PageKeys;
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::paging::{ListKind, PageKeys, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
 use crate::resources::regions;
 
-/// The query of `GET /rollouts`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RolloutListQuery {
-    /// The exact name of a group.
-    #[param(example = "edge")]
-    group: Option<String>,
-    /// Lists only rollouts in this state. `open` matches every unfinished rollout.
-    #[param(
-        example = "running",
-        pattern = "^(open|scheduled|running|soaking|waiting|paused|rolling_back|succeeded|rolled_back|cancelled|replaced)$"
-    )]
-    state: Option<String>,
-    limit: Option<String>,
-    r#continue: Option<String>,
-}
-
 /// `GET /rollouts`, the newest first.
-pub(crate) async fn list(
+async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<RolloutListQuery>,
 ) -> Result<(Extension<PageKeys>, Json<RolloutList>), Problem> {
     let state_filter = query.state.as_deref();
-    if state_filter.is_some_and(|state| state != "open" && !STATES.contains(&state)) {
-        let detail = format!("state must be open or one of {}", STATES.join(", "));
+    if state_filter.is_some_and(|state| state != OPEN && !RolloutState::ALL.contains(&state.into())) {
+        let states: Vec<_> = RolloutState::ALL.iter().map(RolloutState::as_str).collect();
+        let detail = format!("state must be {OPEN} or one of {}", states.join(", "));
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
     let filters = [query.group.as_deref(), state_filter];
@@ -74,8 +53,8 @@ pub(crate) async fn list(
         rollouts.filter(|record| query.group.as_ref().is_none_or(|name| **name == *record.group)).filter(|record| {
             match state_filter {
                 None => true,
-                Some("open") => record.is_open(),
-                Some(state) => state == phase::state(&view.fleet, record),
+                Some(OPEN) => record.is_open(),
+                Some(state) => state == phase::state(&view.fleet, record).as_str(),
             }
         });
     let (items, continue_token) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
@@ -88,78 +67,66 @@ pub(crate) async fn list(
     let list = RolloutList {
         applied_index: view.applied_index,
         r#continue: continue_token,
-        items: items.into_iter().map(|record| RolloutBody::of(&view.fleet, record, now)).collect(),
+        items: items.into_iter().map(|record| rollout_body(&view.fleet, record, now)).collect(),
+        incomplete: None,
     };
     Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
 
 /// `GET /rollouts/{id}`.
-pub(crate) async fn show(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<RolloutBody>, Problem> {
+async fn show(State(api): State<Api>, PathParams(id): PathParams<String>) -> Result<Json<Rollout>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
     let record = view.fleet.rollout_record(id);
     let record = record.ok_or(Rejection::UnknownRollout(id))?;
-    let mut body = RolloutBody::of(&view.fleet, record, api.backend.now());
+    let mut body = rollout_body(&view.fleet, record, api.backend.now());
     body.applied_index = Some(view.applied_index);
     Ok(Json(body))
 }
 
 /// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
-pub(crate) async fn pause(
+async fn pause(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     propose_command(&api, &id, RolloutCommand::Pause, &write).await
 }
 
 /// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
-pub(crate) async fn resume(
+async fn resume(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     propose_command(&api, &id, RolloutCommand::Resume, &write).await
 }
 
 /// `POST /rollouts/{id}/rollback`: restores the previous version.
-pub(crate) async fn rollback(
+async fn rollback(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     propose_command(&api, &id, RolloutCommand::RollBack, &write).await
 }
 
-/// The query of `POST /rollouts/{id}/advance`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AdvanceQuery {
-    /// The zero-based index of the stage to end, or -1 to start a scheduled rollout.
-    /// If another stage is current, nothing changes.
-    #[param(minimum = -1, maximum = 127)]
-    stage: Option<i8>,
-}
-
 /// `POST /rollouts/{id}/advance`: ends the current stage.
-pub(crate) async fn advance(
+async fn advance(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
     write: WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     propose_command(&api, &id, RolloutCommand::Advance { stage }, &write).await
 }
 
 /// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.
-pub(crate) async fn cancel(
+async fn cancel(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     propose_command(&api, &id, RolloutCommand::Cancel, &write).await
 }
 
@@ -168,7 +135,7 @@ async fn propose_command(
     id: &str,
     command: RolloutCommand,
     write: &WriteRequest,
-) -> Result<Json<RolloutBody>, Problem> {
+) -> Result<Json<Rollout>, Problem> {
     let rollout = parse_id(id)?;
     let proposal = match &write.calling_cluster {
         Some(cluster) => regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command)),
@@ -179,12 +146,12 @@ async fn propose_command(
 }
 
 /// Responds with the rollout in `outcome`, or converts any other outcome to a problem.
-fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<RolloutBody>, Problem> {
+fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<Rollout>, Problem> {
     let Outcome::Rollout(record) = outcome else {
         return Err(outcome_error(outcome));
     };
     let view = api.backend.view();
-    let mut body = RolloutBody::of(&view.fleet, &record, api.backend.now());
+    let mut body = rollout_body(&view.fleet, &record, api.backend.now());
     body.applied_index = Some(view.applied_index);
     Ok(Json(body))
 }

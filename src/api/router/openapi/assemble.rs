@@ -55,7 +55,6 @@ pub fn document() -> Value {
         let item = paths.entry(route.endpoint.path).or_insert_with(|| json!({}));
         item[route.endpoint.method.as_str().to_ascii_lowercase()] = describe_operation(&route, &mut schemas);
     }
-    regions::describe_fields(&mut schemas);
     let tags: Vec<_> = TAGS.iter().map(|(name, text)| json!({"name": name, "description": text})).collect();
     json!({
         "openapi": "3.1.0",

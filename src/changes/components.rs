@@ -4,24 +4,23 @@
 //! An agent is ignored if it reports no list or if its list cannot be read in time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_collector::components::{Component, ComponentKind};
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{BodyHash, InstanceUid};
+use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
 use ampora_raft::selector::Selector;
+use ampora_rest::checks::MissingComponent;
 use ampora_view::redact;
-use serde::Serialize;
 use serde_json::Value;
-use utoipa::ToSchema;
 
-use super::check;
-use crate::Api;
-use crate::http::backend::{ReportedBodyRef, ReportedKind};
-use crate::http::problem::{Code, Problem, ProblemDetail};
-use crate::resources::agents::{STRIDE, body_ref};
+use crate::files::run_collector_checks;
+use crate::groups::group_version;
+use crate::scan::AgentScan;
+use crate::{Bodies, ChangeError};
 
 /// Maximum number of distinct component lists to read.
 const LISTS_MAX: usize = 16;
@@ -36,52 +35,46 @@ const AVAILABLE_TYPES_MAX: usize = 512;
 
 /// The components that a set of agents has, and the required components that it lacks.
 #[derive(Debug, Default)]
-pub(super) struct ComponentSurvey {
-    pub(super) missing: Vec<MissingComponent>,
+pub struct ComponentSurvey {
+    /// The required types that some of the agents lack.
+    pub missing: Vec<MissingComponent>,
     /// The types that any of the agents has, by section.
-    pub(super) available: BTreeMap<&'static str, BTreeSet<String>>,
-}
-
-/// A type of component that agents lack.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct MissingComponent {
-    /// The number of agents that lack the component.
-    agents: usize,
-    /// Up to three of these agents.
-    #[schema(value_type = Vec<String>)]
-    examples: Vec<InstanceUid>,
-    /// `receiver`, `processor`, `exporter`, `connector` or `extension`.
-    kind: &'static str,
-    #[schema(example = "kafka")]
-    r#type: String,
+    pub available: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The connected agents that reported the same component list.
 struct AgentsWithList {
     count: usize,
     examples: Vec<InstanceUid>,
-    list: ReportedBodyRef,
+    hash: BodyHash,
+    /// A node that stores the list.
+    home: NodeId,
 }
 
 /// Finds the components that the connected members of a group have, and the `required` ones that they lack.
-pub(super) async fn survey_group(api: &Api, fleet: &Fleet, group: &Group, required: &[Component]) -> ComponentSurvey {
+pub async fn survey_group(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    group: &Group,
+    required: &[Component],
+) -> ComponentSurvey {
     let is_member = |record: &AgentRecord| {
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
     };
     let by_list = group_by_list(fleet, &group.selector, is_member).await;
-    survey_lists(api, by_list, required).await
+    survey_lists(bodies, by_list, required).await
 }
 
 /// Like [`survey_group`], but for the connected agents that match `selector`.
-pub(super) async fn survey_selected(
-    api: &Api,
+pub async fn survey_selected(
+    bodies: &dyn Bodies,
     fleet: &Fleet,
     selector: &Selector,
     required: &[Component],
 ) -> ComponentSurvey {
     let by_list = group_by_list(fleet, selector, |_| true).await;
-    survey_lists(api, by_list, required).await
+    survey_lists(bodies, by_list, required).await
 }
 
 /// Groups connected agents by the component list that they reported. An agent must match both `selector` and
@@ -91,12 +84,10 @@ async fn group_by_list(
     selector: &Selector,
     is_included: impl Fn(&AgentRecord) -> bool,
 ) -> Vec<AgentsWithList> {
-    let search = fleet.search(Some(selector));
+    let mut scan = AgentScan::new(fleet.search(Some(selector)));
     let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
-    let mut after = None;
-    loop {
-        let step = search.step(after, STRIDE);
-        for record in step.agents {
+    while let Some(agents) = scan.next().await {
+        for record in agents {
             let Some(hash) = record.components.filter(|_| fleet.session_valid(record)) else {
                 continue;
             };
@@ -107,29 +98,26 @@ async fn group_by_list(
             let entry = lists.entry(hash).or_insert_with(|| AgentsWithList {
                 count: 0,
                 examples: Vec::new(),
-                list: body_ref(record, hash),
+                hash,
+                home: record.home,
             });
             entry.count += 1;
             if entry.examples.len() < EXAMPLES_MAX {
                 entry.examples.push(record.uid);
             }
         }
-        match step.next {
-            Some(next) => after = Some(next),
-            None => return lists.into_values().collect(),
-        }
-        tokio::task::yield_now().await;
     }
+    lists.into_values().collect()
 }
 
 /// Reads each component list and compares it with `required`. Stops after [`READ_TIMEOUT`].
-async fn survey_lists(api: &Api, by_list: Vec<AgentsWithList>, required: &[Component]) -> ComponentSurvey {
+async fn survey_lists(bodies: &dyn Bodies, by_list: Vec<AgentsWithList>, required: &[Component]) -> ComponentSurvey {
     let mut survey = ComponentSurvey::default();
     let required = &required[..required.len().min(REQUIRED_TYPES_MAX)];
     let deadline = tokio::time::sleep(READ_TIMEOUT);
     tokio::pin!(deadline);
     for entry in by_list {
-        let read = api.backend.reported_json(ReportedKind::Components, entry.list);
+        let read = bodies.components(entry.hash, entry.home);
         let list = tokio::select! {
             result = read => result.ok().flatten(),
             () = &mut deadline => break,
@@ -139,7 +127,7 @@ async fn survey_lists(api: &Api, by_list: Vec<AgentsWithList>, required: &[Compo
         for section in ComponentKind::ALL.map(ComponentKind::section) {
             let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
             let types = types.map(|(name, _)| redact::text(name).into_owned());
-            survey.available.entry(section).or_default().extend(types);
+            survey.available.entry(section.to_owned()).or_default().extend(types);
         }
     }
     survey
@@ -173,40 +161,17 @@ fn add_missing(
 }
 
 /// Rejects a version that requires components which members of the group lack.
-///
-/// # Errors
-///
-/// Returns 409 `components_missing` with the list of components.
-pub(crate) async fn require_components(
-    api: &Api,
+pub(crate) async fn require(
+    bodies: &dyn Bodies,
     fleet: &Fleet,
     group: &Group,
     version: &VersionRef,
     files: Files,
-) -> Result<(), Problem> {
-    let (report, _) = check::run_collector_checks(files).await?;
-    let missing = survey_group(api, fleet, group, &report.required_components).await.missing;
+) -> Result<(), ChangeError> {
+    let required = run_collector_checks(files).await?.required;
+    let missing = survey_group(bodies, fleet, group, &required).await.missing;
     if missing.is_empty() {
         return Ok(());
     }
-    let detail = format!(
-        "{}@{} uses components that connected agents of {} lack; set \"allow_missing\": true to \
-         confirm",
-        version.configuration, version.version, group.name
-    );
-    let problem = Problem::new(Code::ComponentsMissing, detail);
-    Err(missing.iter().fold(problem, |problem, component| {
-        let examples: Vec<_> = component.examples.iter().map(ToString::to_string).collect();
-        problem.with(ProblemDetail {
-            pointer: Some("/configuration".to_owned()),
-            detail: format!(
-                "{} agents lack the {} {}, such as {}",
-                component.agents,
-                component.kind,
-                component.r#type,
-                examples.join(", ")
-            ),
-            ..ProblemDetail::default()
-        })
-    }))
+    Err(ChangeError::ComponentsMissing { group: Arc::clone(&group.name), version: group_version(version), missing })
 }

@@ -1,50 +1,57 @@
-//! Turns a request into proposals by simulating the request on a copy of the fleet.
+//! Turns a declared state into proposals by carrying it out on a copy of the fleet.
+
+mod differences;
+mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_proto::config::{self, Files};
+use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Rejection;
-use ampora_raft::proposal::{Assign, CreateVersion, DeleteConfiguration, DeleteGroup, Origin, Proposal};
+use ampora_raft::proposal::{Assign, CreateVersion, DeleteConfiguration, DeleteGroup, Proposal};
 use ampora_raft::records::Pace;
+use ampora_rest::apply::{ApplyRequest, ApplyResult, PlannedChange, PlannedKind};
+use ampora_rest::checks::{Finding, Severity};
+use ampora_rest::configurations::NewVersion;
+use ampora_rest::groups::PutGroup;
+use ampora_rest::problem::ProblemDetail;
 
-use super::ApplyRequest;
-use super::impact::{Impact, precedence};
-use super::response::{ApplyResult, PlannedChange, PlannedKind, file_differences, group_differences};
-use crate::Api;
-use crate::http::backend::View;
-use crate::http::problem::{Code, Problem};
-use crate::http::reject::validate_name;
-use crate::resources::configurations::upload::{NewVersion, Upload};
-use crate::resources::configurations::{check, file_metadata, placeholders, read_files, staging_proposals};
-use crate::resources::groups::PutGroupBody;
-use crate::resources::groups::dry_run::{ChangeQuery, apply_to_copy};
-use crate::resources::groups::render::GroupChange;
+use self::differences::{file_differences, group_differences, planned_deletion, planned_put};
+use self::order::{Impact, precedence};
+use crate::files::{reject_redacted, validate_files};
+use crate::groups::to_change;
+use crate::impact::check_limit;
+use crate::names::validate_name;
+use crate::render::GroupChange;
+use crate::versions::{Upload, file_metadata, read_files, staging_proposals};
+use crate::{ChangeContext, ChangeError};
 
 /// The maximum total size of the files that the changed groups get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A change and the proposals that make it.
-pub(super) struct ApplyStep {
-    pub(super) change: PlannedChange,
-    pub(super) proposals: Vec<Proposal>,
+pub struct ApplyStep {
+    /// The description of the change.
+    pub change: PlannedChange,
+    /// The proposals, in order.
+    pub proposals: Vec<Proposal>,
 }
 
 /// The change of a group, with the input for the checks that can run only after all groups are planned.
 struct GroupStep {
     step: ApplyStep,
     /// The group's own limit on the number of affected agents.
-    limit: ChangeQuery,
+    max_affected: Option<usize>,
     /// The requested change, if the group's members must still be checked for missing components. The rendered files
     /// are too large to keep, so that check renders them again from this request.
     request_to_check: Option<GroupChange>,
 }
 
 struct Planner<'a> {
-    api: &'a Api,
-    origin: Origin,
+    context: &'a ChangeContext<'a>,
     before: Fleet,
     /// The fleet with the changes so far.
     after: View,
@@ -56,15 +63,16 @@ struct Planner<'a> {
 }
 
 /// Returns the steps of a request, and its result without `changes`.
-pub(super) async fn plan(
-    api: &Api,
-    origin: Origin,
+///
+/// # Errors
+/// Fails if any of the changes would be refused. The error points to its object in the request.
+pub async fn plan(
+    context: &ChangeContext<'_>,
+    view: View,
     declared_state: ApplyRequest,
-) -> Result<(Vec<ApplyStep>, ApplyResult), Problem> {
-    let view = View::clone(&api.backend.view());
+) -> Result<(Vec<ApplyStep>, ApplyResult), ChangeError> {
     let mut planner = Planner {
-        api,
-        origin,
+        context,
         before: view.fleet.clone(),
         after: view,
         files: BTreeMap::new(),
@@ -112,24 +120,18 @@ pub(super) async fn plan(
 }
 
 /// Returns a function that prefixes the pointers of an error with the location of the object in the request.
-fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(Problem) -> Problem {
-    move |problem| problem.within(&kind.pointer(name))
-}
-
-/// Validates the name of a configuration or group. The error has no pointer, because [`locate_error`] adds one.
-fn validate_object_name(name: &str) -> Result<Arc<str>, Problem> {
-    validate_name(name).map_err(|problem| Problem::new(problem.code(), problem.detail()))
+fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(ChangeError) -> ChangeError {
+    move |error| error.within(format!("/{kind}s/{name}"))
 }
 
 impl Planner<'_> {
     /// Applies proposals to `after`, the copy of the fleet.
-    fn simulate_step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<ApplyStep, Problem> {
+    fn simulate_step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<ApplyStep, ChangeError> {
         for proposal in &proposals {
             if self.before.check_level(proposal).is_err() {
-                let detail = "this change needs `ampora cluster finalize-upgrade`";
-                return Err(Problem::new(Code::Unavailable, detail));
+                return Err(ChangeError::NeedsUpgrade);
             }
-            (self.after, _) = apply_to_copy(self.api, &self.after, self.origin.clone(), proposal)?;
+            (self.after, _) = self.context.apply_to_copy(&self.after, proposal)?;
             self.after.applied_index += 1;
         }
         Ok(ApplyStep { change, proposals })
@@ -141,14 +143,14 @@ impl Planner<'_> {
         name: &str,
         form: NewVersion,
         allow_errors: bool,
-    ) -> Result<Option<ApplyStep>, Problem> {
-        let name = validate_object_name(name)?;
+    ) -> Result<Option<ApplyStep>, ChangeError> {
+        let name = validate_name(name, "")?;
         let Upload { files, comment, allow_empty } = Upload::of(form)?;
         let existing = self.before.configuration(&name);
         let newest = existing.map_or(0, |existing| existing.newest);
-        let mut change = PlannedChange::put(PlannedKind::Configuration, &name, newest.into());
+        let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.and_then(|existing| existing.versions.last()) {
-            let stored = read_files(self.api, version.hash).await?;
+            let stored = read_files(self.context.bodies, version.hash).await?;
             change.details = file_differences(&stored, &files);
             if change.details.is_empty() {
                 self.files.insert(version.hash, stored);
@@ -156,14 +158,13 @@ impl Planner<'_> {
             }
             change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
         }
-        change.findings = check::validate_files(&files, allow_empty).await?;
-        let errors: Vec<_> = change.findings.iter().filter_map(|found| found.as_error(&files)).collect();
+        change.findings = validate_files(&files, allow_empty).await?;
+        let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, &files)).collect();
         if !errors.is_empty() && !allow_errors {
             let detail = format!("collectors would reject the configuration {name}");
-            let problem = Problem::new(Code::ValidationFailed, detail);
-            return Err(errors.into_iter().fold(problem, Problem::with));
+            return Err(ChangeError::Content { detail, errors });
         }
-        placeholders::reject_redacted(self.api, &name, &files).await?;
+        reject_redacted(self.context.bodies, &self.before, &name, &files).await?;
         let hash = ConfigHash(config::hash(&files));
         let mut proposals = staging_proposals(hash, &files)?;
         let version = CreateVersion {
@@ -179,23 +180,22 @@ impl Planner<'_> {
     }
 
     /// Plans the change of a group, unless the group already matches the request.
-    async fn plan_group(&mut self, name: &str, form: PutGroupBody) -> Result<Option<GroupStep>, Problem> {
-        let name = validate_object_name(name)?;
+    async fn plan_group(&mut self, name: &str, form: PutGroup) -> Result<Option<GroupStep>, ChangeError> {
+        let name = validate_name(name, "")?;
         let revision = self.before.group(&name).map_or(0, |group| group.revision);
-        let limit = ChangeQuery::default().with_max_affected(form.max_affected);
-        let allow_missing = form.allow_missing;
-        let request = with_defaults(form.into_change(Arc::clone(&name), Some(revision))?)?;
+        let (max_affected, allow_missing) = (form.max_affected, form.allow_missing);
+        let request = with_defaults(to_change(form, Arc::clone(&name), Some(revision))?)?;
         let version = self.after.fleet.version_to_assign(&request.group);
-        let version = version.map_err(|unknown| Problem::from(unknown).within("/configuration"))?;
-        let prepared = request.clone().prepare(self.api, &self.after.fleet, &self.files).await?;
+        let version = version.map_err(|unknown| ChangeError::from(unknown).within("/configuration"))?;
+        let prepared = request.clone().prepare(self.context.bodies, &self.after.fleet, &self.files).await?;
         self.checked_bytes += prepared.new_bytes();
         if self.checked_bytes > CHECKED_BYTES_MAX {
             let detail = format!(
                 "the changed groups get more than {CHECKED_BYTES_MAX} bytes of files in total: change fewer at once"
             );
-            return Err(Problem::new(Code::ValidationFailed, detail));
+            return Err(ChangeError::invalid("", detail));
         }
-        let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
+        let mut change = planned_put(PlannedKind::Group, &name, revision);
         // The ID includes the version: if the request does not list the configuration, its newest version can change
         // between the dry run and the real request.
         change.id.extend(version.map(|version| format!("/{}", version.version)));
@@ -207,7 +207,7 @@ impl Planner<'_> {
         }
         step.change.details = group_differences(&self.before, after, group);
         let request_to_check = (!allow_missing).then_some(request);
-        Ok((group.revision != revision).then_some(GroupStep { step, limit, request_to_check }))
+        Ok((group.revision != revision).then_some(GroupStep { step, max_affected, request_to_check }))
     }
 
     /// Checks a group against the members that it has after all changes.
@@ -216,32 +216,32 @@ impl Planner<'_> {
         group: GroupStep,
         fleet_with_versions: &Fleet,
         impact: &Impact,
-    ) -> Result<ApplyStep, Problem> {
-        let GroupStep { mut step, limit, request_to_check } = group;
+    ) -> Result<ApplyStep, ChangeError> {
+        let GroupStep { mut step, max_affected, request_to_check } = group;
         let name = &step.change.name;
         step.change.affected = impact.affected.get(name).copied().unwrap_or(0);
-        limit.check(step.change.affected)?;
+        check_limit(step.change.affected, max_affected)?;
         if let Some(request) = request_to_check {
-            let prepared = request.prepare(self.api, fleet_with_versions, &self.files).await?;
-            prepared.check_components(self.api, &self.after.fleet, name).await?;
+            let prepared = request.prepare(self.context.bodies, fleet_with_versions, &self.files).await?;
+            prepared.check_components(self.context.bodies, &self.after.fleet).await?;
         }
         Ok(step)
     }
 
-    fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, Problem> {
+    fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, ChangeError> {
         let mut groups: Vec<_> =
             self.before.groups(None).filter(|group| !listed.contains(&*group.name)).cloned().collect();
         // Delete groups in order of rising precedence, so that agents never move to a group that is deleted next.
         groups.sort_by_key(|group| precedence(group));
         let steps = groups.into_iter().rev().map(|group| {
-            let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
+            let change = planned_deletion(PlannedKind::Group, &group.name, group.revision);
             let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
             self.simulate_step(change, vec![Proposal::DeleteGroup(DeleteGroup { name, revision })])
         });
         steps.collect()
     }
 
-    fn prune_configurations(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, Problem> {
+    fn prune_configurations(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, ChangeError> {
         let fleet = self.after.fleet.clone();
         let mut steps = Vec::new();
         for existing in fleet.configurations(None).filter(|existing| !listed.contains(&*existing.name)) {
@@ -249,16 +249,17 @@ impl Planner<'_> {
             let using_group =
                 fleet.groups(None).find(|group| group.assigned().is_some_and(|version| version.configuration == *name));
             if let Some(using_group) = using_group {
-                let pointer = PlannedKind::Group.pointer(&using_group.name) + "/configuration";
-                let detail = format!("the configuration {name} is not listed and would be pruned");
-                return Err(Problem::at(Code::ConfigurationInUse, pointer, detail));
+                return Err(ChangeError::PrunesAssigned {
+                    configuration: Arc::clone(name),
+                    group: Arc::clone(&using_group.name),
+                });
             }
-            let change = PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
+            let change = planned_deletion(PlannedKind::Configuration, name, existing.newest.into());
             match self.simulate_step(
                 change,
                 vec![Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(name) })],
             ) {
-                Err(problem) if problem.code() == Code::ConfigurationInUse => {
+                Err(ChangeError::Rejected(Rejection::ConfigurationInUse { .. })) => {
                     self.warnings.push(format!(
                         "the configuration {name} is kept until the rollout that replaces it has settled"
                     ));
@@ -271,10 +272,10 @@ impl Planner<'_> {
 }
 
 /// Resets omitted fields, so that removing a setting from a file restores the default.
-fn with_defaults(mut change: GroupChange) -> Result<GroupChange, Problem> {
+fn with_defaults(mut change: GroupChange) -> Result<GroupChange, ChangeError> {
     let group = &mut change.group;
     if group.selector.is_none() {
-        return Err(Problem::at(Code::ValidationFailed, "/selector", "a group needs a selector"));
+        return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }
     group.priority.get_or_insert(0);
     group.pace.get_or_insert(Pace::SlowStart);
@@ -283,4 +284,16 @@ fn with_defaults(mut change: GroupChange) -> Result<GroupChange, Problem> {
     }
     change.variables.get_or_insert_default();
     Ok(change)
+}
+
+/// Converts a finding into an error detail that points into the uploaded `files`. Returns `None` unless its
+/// severity is `error`.
+fn error_detail(finding: &Finding, files: &Files) -> Option<ProblemDetail> {
+    let index = files.iter().position(|file| file.name == finding.file)?;
+    (finding.severity == Severity::Error).then(|| ProblemDetail {
+        pointer: Some(format!("/files/{index}/body")),
+        line: Some(finding.line as u64),
+        column: Some(finding.column as u64),
+        detail: finding.message.clone(),
+    })
 }

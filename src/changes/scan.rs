@@ -7,14 +7,15 @@ use ampora_raft::fleet::{Fleet, Search};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::AgentRecord;
 
-use crate::resources::agents::STRIDE;
+/// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
+pub const STRIDE: usize = 1024;
 
 /// Maximum number of selectors to look up in the search index. With more, visiting every agent is cheaper than merging
 /// the results.
 const SELECTORS_MAX: usize = 8;
 
 /// A scan over agents, in UID order.
-pub(crate) struct AgentScan<'a> {
+pub struct AgentScan<'a> {
     search: Search<'a>,
     /// The UID after which the next chunk starts.
     cursor: Option<InstanceUid>,
@@ -22,14 +23,15 @@ pub(crate) struct AgentScan<'a> {
 }
 
 impl<'a> AgentScan<'a> {
-    pub(crate) fn new(search: Search<'a>) -> Self {
+    /// Creates a scan over the results of a search.
+    pub fn new(search: Search<'a>) -> Self {
         Self { search, cursor: None, is_done: false }
     }
 
     /// Creates a scan for a change from `before` to `after`.
     ///
     /// The scan covers at least the agents whose group or version changes, and the agents that match `group`.
-    pub(crate) fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
+    pub fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
         let rollouts = after.changed_rollouts(before).into_iter();
         let names: BTreeSet<_> = rollouts
             .filter_map(|id| after.rollout_record(id))
@@ -49,7 +51,7 @@ impl<'a> AgentScan<'a> {
     }
 
     /// Returns the next chunk, which may be empty, or `None` at the end.
-    pub(crate) async fn next(&mut self) -> Option<Vec<&'a Arc<AgentRecord>>> {
+    pub async fn next(&mut self) -> Option<Vec<&'a Arc<AgentRecord>>> {
         if self.is_done {
             return None;
         }

@@ -1,66 +1,61 @@
-//! OpenAPI operations for `/rollouts`.
+//! The routes of `/rollouts`.
 
-use http::Method;
+use ampora_rest::rollouts::{
+    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RolloutPreview,
+    SHOW_ROLLOUT, START_ROLLOUT,
+};
 use serde_json::json;
 
-use super::preview::RolloutPreview;
-use super::response::{RolloutBody, RolloutList};
-use super::start::NewRollout;
-use super::{AdvanceQuery, RolloutListQuery};
+use super::{advance, cancel, list, pause, resume, rollback, show, start};
 use crate::http::problem::Code;
-use crate::resources::groups::dry_run::ChangeQuery;
-use crate::router::legacy::Operation;
+use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
-/// Returns the OpenAPI operations of this module.
-pub(crate) fn operations() -> Vec<Operation> {
+pub(in crate::resources) fn routes() -> Vec<Route> {
     vec![
-        Operation::get("/api/v1/rollouts", "list_rollouts", "List rollouts, newest first")
+        Route::new(LIST_ROLLOUTS, VIEWER, list)
+            .across_regions(AcrossRegions::List)
             .description(
                 "Every change of a group's version is a rollout. A group has at most one open \
              rollout. Up to 10000 finished rollouts are retained for 90 days.",
             )
-            .query::<RolloutListQuery>()
-            .response::<RolloutList>(200, "A page of results"),
-        Operation::get("/api/v1/rollouts/{id}", "show_rollout", "Get a rollout")
-            .response::<RolloutBody>(200, "The rollout")
+            .returns(200, "A page of results"),
+        Route::new(SHOW_ROLLOUT, VIEWER, show)
+            .across_regions(AcrossRegions::Object)
+            .returns(200, "The rollout")
             .errors(&[Code::InvalidParameter, Code::RolloutNotFound]),
-        command_operation("/api/v1/rollouts/{id}/pause", "pause_rollout", "Pause a rollout")
+        describe_command(Route::write(PAUSE_ROLLOUT, OPERATOR, pause))
             .description(
                 "Agents that received the version keep it. No other agent receives it, even if it \
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
             )
             .errors(&[Code::RolloutSettled]),
-        command_operation("/api/v1/rollouts/{id}/resume", "resume_rollout", "Resume a paused rollout")
-            .description("The gates count from zero."),
-        command_operation("/api/v1/rollouts/{id}/rollback", "roll_back_rollout", "Roll back to the previous version")
+        describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
+        describe_command(Route::write(ROLL_BACK_ROLLOUT, OPERATOR, rollback))
             .description(
                 "Connected agents revert immediately, and others when they connect. If there is no \
              previous version, offers stop and agents keep their current configuration.",
             )
             .errors(&[Code::NothingToRevert]),
-        command_operation("/api/v1/rollouts/{id}/advance", "advance_rollout", "Advance to the next stage")
+        describe_command(Route::write(ADVANCE_ROLLOUT, OPERATOR, advance))
             .description(
                 "Ends the current stage. The next one opens at once, or when the change window opens. \
              Before the first stage, removes `start_at`.",
             )
-            .query::<AdvanceQuery>()
             .errors(&[Code::GateExceeded, Code::RolloutNotStaged, Code::RolloutPaused, Code::RolloutSettled]),
-        command_operation("/api/v1/rollouts/{id}/cancel", "cancel_rollout", "Cancel a rollout that has made no offer")
-            .errors(&[Code::RolloutStarted]),
-        start_operation(),
+        describe_command(Route::write(CANCEL_ROLLOUT, OPERATOR, cancel)).errors(&[Code::RolloutStarted]),
+        start_route(),
     ]
 }
 
-fn start_operation() -> Operation {
-    Operation::old_write(Method::POST, "/api/v1/rollouts", "start_rollout", "Start a rollout")
+fn start_route() -> Route {
+    Route::write(START_ROLLOUT, OPERATOR, start::start)
         .description("Assigns a version to a group in stages, with gates and a schedule.")
-        .query::<ChangeQuery>()
-        .json_body::<NewRollout>(&json!({
+        .example(json!({
             "group": "prod",
             "configuration": {"name": "edge"},
             "stages": [{"percent": 10, "soak_seconds": 1800}, {"percent": 100}],
         }))
-        .response::<RolloutBody>(201, "The new rollout")
+        .returns(201, "The new rollout")
         .response_header("Location", "The path of the rollout.")
         .response::<RolloutPreview>(200, "With `dry_run`, the agents of each stage")
         .errors(&[
@@ -84,8 +79,9 @@ fn start_operation() -> Operation {
         ])
 }
 
-fn command_operation(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
-    Operation::old_write(Method::POST, path, id, summary).response::<RolloutBody>(200, "The rollout").errors(&[
+/// Describes a route that steers a rollout.
+fn describe_command(route: Route) -> Route {
+    route.across_regions(AcrossRegions::RolloutCommand).returns(200, "The rollout").errors(&[
         Code::InvalidParameter,
         Code::RolloutNotFound,
         Code::RolloutOver,

@@ -1,4 +1,4 @@
-//! Counts group members and affected agents by scanning one view of the fleet.
+//! Counts the members of groups by scanning one view of the fleet.
 //!
 //! The *target version* of a group is the version that all its members should eventually run.
 
@@ -7,15 +7,12 @@ use std::sync::Arc;
 
 use ampora_live::index::AgentIndex;
 use ampora_raft::fleet::{Desired, Fleet};
-use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
+use ampora_rest::groups::GroupAgents;
 use ampora_view::confirmed::{accepts_config, is_confirmed, running_hash};
 
-use super::scan::AgentScan;
-use crate::http::backend::View;
-
-/// Maximum number of UIDs listed in a dry run. The count is always exact.
-const WOULD_CHANGE_MAX: usize = 1000;
+use crate::scan::AgentScan;
 
 /// Maximum number of groups listed in the `taken_by` field of a response.
 const TAKEN_BY_MAX: usize = 5;
@@ -23,28 +20,28 @@ const TAKEN_BY_MAX: usize = 5;
 /// The progress of a group's members toward its target version. Only connected members count as
 /// affected, confirmed or failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemberCounts {
+pub struct MemberCounts {
     /// All members.
-    pub(super) matched: usize,
+    pub matched: usize,
     /// Members that are not connected.
-    pub(super) disconnected: usize,
+    pub disconnected: usize,
     /// Connected members that accept remote configuration but do not run the target version.
-    pub(super) affected: usize,
+    pub affected: usize,
     /// Members that have confirmed the target version.
-    pub(super) confirmed: usize,
+    pub confirmed: usize,
     /// Members on which the assigned version failed.
-    pub(super) failed: usize,
+    pub failed: usize,
     /// The number of connected members that run each configuration hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
 }
 
 /// The agents that match a group's selector but belong to other groups, as a count for each of those groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct OverlapCounts(BTreeMap<Arc<str>, usize>);
+pub struct OverlapCounts(BTreeMap<Arc<str>, usize>);
 
 impl OverlapCounts {
     /// Counts an agent that matches the selector of the group `name`, if `desired` places it in another group.
-    pub(super) fn add(&mut self, name: &str, desired: &Desired) {
+    pub(crate) fn add(&mut self, name: &str, desired: &Desired) {
         let other = desired.group.as_ref();
         if let Some(other) = other.filter(|other| *other.name != *name) {
             *self.0.entry(Arc::clone(&other.name)).or_default() += 1;
@@ -52,24 +49,24 @@ impl OverlapCounts {
     }
 
     /// Returns the groups with the largest counts, in descending order.
-    pub(super) fn largest(self) -> Vec<(Arc<str>, usize)> {
+    pub fn largest(self) -> Vec<GroupAgents> {
         let mut groups: Vec<_> = self.0.into_iter().collect();
         // The sort is stable, so ties stay in name order.
         groups.sort_by_key(|(_, agents)| std::cmp::Reverse(*agents));
         groups.truncate(TAKEN_BY_MAX);
-        groups
+        groups.into_iter().map(|(name, agents)| GroupAgents { agents, name }).collect()
     }
 }
 
 /// Returns whether an agent accepts remote configuration but does not run its target version.
-pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
+pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.target_version(group));
     version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
-pub(crate) fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMap<Arc<str>, MemberCounts> {
+pub fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMap<Arc<str>, MemberCounts> {
     let fleet = &index.fleet;
     let groups = names.iter().filter(|name| index.count_members(name) > 0).filter_map(|name| fleet.group(name));
     let mut groups: BTreeMap<_, _> = groups.map(|group| (&group.name, (group, MemberCounts::default()))).collect();
@@ -87,16 +84,16 @@ pub(crate) fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> 
 
 /// The counts of the agents that match the selector of one group.
 #[derive(Debug, Default)]
-pub(super) struct GroupCounts {
+pub struct GroupCounts {
     /// The agents that belong to the group.
-    pub(super) members: MemberCounts,
+    pub members: MemberCounts,
     /// The agents that belong to other groups.
-    pub(super) taken_by: OverlapCounts,
+    pub taken_by: OverlapCounts,
 }
 
 impl GroupCounts {
     /// Counts an agent that matches the selector of `group`.
-    fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
+    pub(crate) fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
         let desired = fleet.desired(record);
         let actual_group = desired.group.as_ref();
         if actual_group.is_some_and(|actual| actual.name == group.name) {
@@ -107,12 +104,12 @@ impl GroupCounts {
 }
 
 /// Returns the counts of one group. Visits only matching agents.
-pub(super) async fn of_group(view: &View, group: &Group) -> GroupCounts {
-    let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
+pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
+    let mut scan = AgentScan::new(fleet.search(Some(&group.selector)));
     let mut counts = GroupCounts::default();
     while let Some(agents) = scan.next().await {
         for record in agents {
-            counts.add(&view.fleet, group, record);
+            counts.add(fleet, group, record);
         }
     }
     counts
@@ -146,7 +143,7 @@ const RUNNING_MAX: usize = 5;
 impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub(super) fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
+    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
         let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
@@ -192,63 +189,15 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
         || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
 }
 
-/// The agents that a change affects.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AffectedAgents {
-    /// Connected agents whose target changes to a version that they do not run yet.
-    pub(crate) connected: usize,
-    /// Disconnected agents that would change when they reconnect.
-    pub(crate) disconnected: usize,
-    /// The lowest UIDs among the agents counted in `connected`, at most `WOULD_CHANGE_MAX`.
-    pub(crate) first_uids: Vec<InstanceUid>,
-}
-
-/// Compares two states of the fleet and returns the agents that would eventually change.
-///
-/// Also returns the counts of `group` in `after`. This saves a second scan over mostly the same agents.
-pub(super) async fn of_change(before: &Fleet, after: &Fleet, group: Option<&Group>) -> (AffectedAgents, GroupCounts) {
-    let (mut affected, mut counts) = (AffectedAgents::default(), GroupCounts::default());
-    let mut scan = AgentScan::of_change(before, after, group.map(|group| &group.name));
+/// Visits the members of a group that accept remote configuration.
+pub async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
+    let selector = fleet.group(group).map(|group| &group.selector);
+    let mut scan = AgentScan::new(fleet.search(selector));
     while let Some(agents) = scan.next().await {
-        for record in agents {
-            if let Some(group) = group.filter(|group| group.selector.matches(record)) {
-                counts.add(after, group, record);
-            }
-            if !agent_would_change(before, after, record) {
-                continue;
-            }
-            if !before.session_valid(record) {
-                affected.disconnected += 1;
-                continue;
-            }
-            affected.connected += 1;
-            if affected.first_uids.len() < WOULD_CHANGE_MAX {
-                affected.first_uids.push(record.uid);
+        for agent in agents {
+            if accepts_config(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
+                visit(agent);
             }
         }
     }
-    (affected, counts)
-}
-
-/// Returns whether the change from `before` to `after` moves an agent to a target version that it does not run yet.
-///
-/// This is the case if the target version changes. It is also the case if the target version stays the same, and the
-/// agent's desired configuration switches to it from another version.
-pub(crate) fn agent_would_change(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
-    // Look up the old record, because the agent's labels may have changed too.
-    let previous = before.agent(record.uid);
-    let previous = previous.map_or_else(Desired::default, |record| before.desired(record));
-    let current = after.desired(record);
-    let target_hash = |fleet: &Fleet, desired: &Desired| {
-        let group = desired.group.as_deref();
-        group.and_then(|group| fleet.target_version(group)).map(|version| version.hash)
-    };
-    let Some(target) = target_hash(after, &current) else {
-        return false;
-    };
-    let desired_hash = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
-    let is_same_target = target_hash(before, &previous) == Some(target);
-    let switches_to_target =
-        desired_hash(&previous).is_some_and(|hash| hash != target) && desired_hash(&current) == Some(target);
-    (!is_same_target || switches_to_target) && !is_confirmed(record, target)
 }

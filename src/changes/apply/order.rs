@@ -8,7 +8,8 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
 
-use crate::resources::groups::{AgentScan, agent_would_change};
+use crate::impact::agent_would_change;
+use crate::scan::AgentScan;
 
 /// The effect of all changes together.
 #[derive(Debug, Default)]

@@ -1,0 +1,95 @@
+//! The routes of `/groups`.
+
+use ampora_rest::groups::{
+    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_GROUPS, PREVIEW_GROUP, PUT_GROUP, REVERT_GROUP, SHOW_GROUP,
+};
+use serde_json::json;
+
+use super::{delete, list, preview, put, rollback, show};
+use crate::http::problem::Code;
+use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
+
+const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
+
+pub(in crate::resources) fn routes() -> Vec<Route> {
+    let mut routes = vec![
+        Route::new(LIST_GROUPS, VIEWER, list).across_regions(AcrossRegions::List).returns(200, "A page of results"),
+        Route::new(SHOW_GROUP, VIEWER, show)
+            .across_regions(AcrossRegions::Object)
+            .returns(200, "The group")
+            .response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
+        describe_change(Route::write(PUT_GROUP, OPERATOR, put))
+            .description(
+                "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
+                 an omitted `version` means the currently newest one. New groups default to slow \
+                 start. An agent belongs to the matching group with the highest priority; ties go \
+                 to the name that sorts first.",
+            )
+            .header("If-None-Match")
+            .example(json!({
+                "selector": "env=prod",
+                "priority": 10,
+                "pace": "slow-start",
+            }))
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .returns(201, "The new group")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[
+                Code::ComponentsMissing,
+                Code::ConfigurationNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+        describe_change(Route::write(DELETE_GROUP, OPERATOR, delete))
+            .description("Its agents move to the next matching group.")
+            .response::<DeleteDryRun>(200, "With `dry_run`, the affected agents")
+            .returns(204, "The resource was deleted"),
+        Route::new(PREVIEW_GROUP, VIEWER, preview::preview)
+            .description(
+                "Evaluates the current group, or the change given in the query. The group need not \
+             exist yet.",
+            )
+            .returns(200, "A page of results")
+            .errors(&[
+                Code::ConfigurationNotFound,
+                Code::GroupNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::LimitReached,
+                Code::ValidationFailed,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+    ];
+    routes.extend(rollback_routes());
+    routes
+}
+
+/// Returns the routes that retry or revert a failed change.
+fn rollback_routes() -> Vec<Route> {
+    vec![
+        describe_change(Route::write(LIFT_QUARANTINE, OPERATOR, rollback::lift))
+            .description("The quarantined version is offered again, starting with ten agents.")
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[Code::NothingQuarantined]),
+        describe_change(Route::write(REVERT_GROUP, OPERATOR, rollback::revert))
+            .description("All agents are reverted at once.")
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[Code::NothingToRevert]),
+    ]
+}
+
+/// Describes a route that changes a group.
+fn describe_change(route: Route) -> Route {
+    route.header("If-Match").errors(&[
+        Code::TooManyAffected,
+        Code::GroupNotFound,
+        Code::InvalidParameter,
+        Code::PreconditionFailed,
+    ])
+}

@@ -1,0 +1,81 @@
+//! Describes the changes of a plan. They are printed in the logs of CI jobs, so they must not contain secrets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_proto::config::Files;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::Group;
+use ampora_rest::apply::{PlannedAction, PlannedChange, PlannedKind};
+use ampora_view::redact;
+
+use crate::groups::{group_version, pace_name};
+
+/// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
+pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+    PlannedChange {
+        action: if revision == 0 { PlannedAction::Create } else { PlannedAction::Update },
+        affected: 0,
+        details: Vec::new(),
+        findings: Vec::new(),
+        id: format!("{kind}/{name}/{revision}"),
+        kind,
+        name: Arc::clone(name),
+    }
+}
+
+/// Describes the deletion of an object.
+pub(super) fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+    PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, revision) }
+}
+
+/// Lists the files whose name or content differs.
+pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
+    let [before, after] = [before, after].map(|files| {
+        let bodies = files.iter().map(|file| match &*file.name {
+            "" => ("unnamed file".to_owned(), &file.body),
+            name => (format!("file {name}"), &file.body),
+        });
+        bodies.collect()
+    });
+    differences(&before, &after).map(|(file, how)| format!("{file} {how}")).collect()
+}
+
+/// Lists the settings of a group that differ between two states of the fleet.
+pub(super) fn group_differences(before: &Fleet, after: &Fleet, group: &Group) -> Vec<String> {
+    let old = before.group(&group.name).map(|old| group_settings(old));
+    let mut lines = Vec::new();
+    for (index, (field, new)) in group_settings(group).into_iter().enumerate() {
+        match old.as_ref().map(|old| &old[index].1) {
+            None => lines.push(format!("{field}: {new}")),
+            Some(old) if *old != new => lines.push(format!("{field}: {old} -> {new}")),
+            Some(_) => {}
+        }
+    }
+    let variables = differences(before.variables(&group.name), after.variables(&group.name));
+    lines.extend(variables.map(|(name, how)| format!("variable {name} {how}")));
+    lines
+}
+
+fn group_settings(group: &Group) -> [(&'static str, String); 4] {
+    let version = group.assigned().map(|version| group_version(version).to_string());
+    [
+        ("selector", redact::selector(&group.selector.source).to_string()),
+        ("priority", group.priority.to_string()),
+        ("configuration", version.unwrap_or_else(|| "none".to_owned())),
+        ("pace", pace_name(group.pace).to_string()),
+    ]
+}
+
+/// Lists the keys that differ between two maps, each with the word `added`, `changed` or `removed`.
+fn differences<'a, K: Ord, V: PartialEq>(
+    before: &'a BTreeMap<K, V>,
+    after: &'a BTreeMap<K, V>,
+) -> impl Iterator<Item = (&'a K, &'static str)> {
+    let added_or_changed = after.iter().filter_map(|(key, new)| match before.get(key) {
+        None => Some((key, "added")),
+        Some(old) => (old != new).then_some((key, "changed")),
+    });
+    let removed = before.keys().filter(|key| !after.contains_key(key));
+    added_or_changed.chain(removed.map(|key| (key, "removed")))
+}

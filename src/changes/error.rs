@@ -1,0 +1,92 @@
+//! The reasons why a change is refused.
+
+use std::io;
+use std::sync::Arc;
+
+use ampora_collector::files::UnreadableFile;
+use ampora_proto::config::BODY_BYTES_MAX;
+use ampora_raft::outcome::Rejection;
+use ampora_rest::checks::MissingComponent;
+use ampora_rest::groups::GroupVersion;
+use ampora_rest::problem::ProblemDetail;
+
+/// The reason why a change is refused. A `pointer` is a JSON pointer into the request.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ChangeError {
+    /// The fleet would reject the proposal.
+    #[error("{0}")]
+    Rejected(Rejection),
+    /// A field of the request is not valid.
+    #[error("{detail}")]
+    Invalid { pointer: String, detail: String },
+    /// A selector has a syntax error at this byte offset.
+    #[error("{message}")]
+    InvalidSelector { pointer: String, offset: usize, message: String },
+    #[error("`{key}` is reserved for filters; for a label of this name write `reported.{key}` or `server.{key}`")]
+    ReservedKey { pointer: String, key: String },
+    #[error("there is no configuration {0:?}")]
+    NoConfiguration(String),
+    #[error("there is no version {version} of configuration {configuration:?}")]
+    NoVersion { configuration: Arc<str>, version: u32 },
+    #[error("there is no group {0:?}: specify a selector to preview it")]
+    NothingToPreview(Arc<str>),
+    #[error("the files of a version must not exceed {BODY_BYTES_MAX} bytes in total")]
+    FilesTooLarge,
+    #[error("{0}; set \"allow_empty\": true to confirm")]
+    Empty(String),
+    /// The file with this index and name has a syntax error.
+    #[error("{name}{}{}", if name.is_empty() { "" } else { ": " }, file.error)]
+    Syntax { index: usize, name: String, file: UnreadableFile },
+    /// The content of the files is not acceptable at these locations.
+    #[error("{detail}")]
+    Content { detail: String, errors: Vec<ProblemDetail> },
+    #[error("group {group} lacks variables that {version} uses: {}", names.join(", "))]
+    VariablesMissing { group: Arc<str>, version: GroupVersion, names: Vec<String> },
+    #[error("{version} uses components that connected agents of {group} lack; set \"allow_missing\": true to confirm")]
+    ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
+    #[error("{agents} agents would change, {max} are allowed")]
+    TooManyAffected { agents: usize, max: usize },
+    /// The selector of the stage with this index matches no member.
+    #[error("stage {} matches no agent of group {group}", index + 1)]
+    StageEmpty { index: usize, group: String },
+    #[error("the configuration {configuration} is not listed and would be pruned")]
+    PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
+    #[error("this change needs `ampora cluster finalize-upgrade`")]
+    NeedsUpgrade,
+    /// The error concerns the object at `pointer`, and its own pointers are relative to that object.
+    #[error("{error}")]
+    Within { pointer: String, error: Box<ChangeError> },
+    /// This node failed. The cause has been logged.
+    #[error("{0}")]
+    Internal(&'static str),
+}
+
+impl ChangeError {
+    /// Creates an error for the request field at `pointer`.
+    pub fn invalid(pointer: impl Into<String>, detail: impl ToString) -> Self {
+        Self::Invalid { pointer: pointer.into(), detail: detail.to_string() }
+    }
+
+    pub(crate) fn within(self, pointer: impl Into<String>) -> Self {
+        Self::Within { pointer: pointer.into(), error: Box::new(self) }
+    }
+
+    /// Logs a failure to read a stored body.
+    pub(crate) fn unreadable(error: io::Error) -> Self {
+        tracing::error!(%error, "failed to read a stored body");
+        Self::Internal("a stored body could not be read")
+    }
+
+    /// Logs the failure of a task that checks files.
+    pub(crate) fn unchecked(error: impl std::fmt::Display) -> Self {
+        tracing::error!(%error, "the check of a configuration failed");
+        Self::Internal("the files could not be checked")
+    }
+}
+
+impl From<Rejection> for ChangeError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}

@@ -1,0 +1,63 @@
+//! Validates the edit of a group.
+
+use std::sync::Arc;
+
+use ampora_collector::variables;
+use ampora_raft::proposal::{Assign, PutGroup};
+use ampora_raft::records::{Pace, Variables, VersionRef};
+use ampora_rest::groups::{self as rest, GroupVersion};
+use ampora_view::redact::REPLACEMENT;
+
+use crate::ChangeError;
+use crate::names::parse_group_selector;
+use crate::render::GroupChange;
+
+/// Converts a request into a change of the group `name`, which must have `revision` if that is given.
+///
+/// # Errors
+/// Fails if the variables, the selector or the pace are not valid.
+pub fn to_change(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<GroupChange, ChangeError> {
+    request.variables.as_ref().map_or(Ok(()), validate_variables)?;
+    let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
+    let pace = match request.pace {
+        None => None,
+        Some(rest::Pace::AllAtOnce) => Some(Pace::AllAtOnce),
+        Some(rest::Pace::SlowStart) => Some(Pace::SlowStart),
+        Some(rest::Pace::Other(_)) => {
+            return Err(ChangeError::invalid("/pace", "pace must be all-at-once or slow-start"));
+        }
+    };
+    let assign = match request.configuration {
+        None => Assign::Keep,
+        Some(None) => Assign::Nothing,
+        Some(Some(version)) => Assign::Version { configuration: Arc::from(version.name), version: version.version },
+    };
+    let group = PutGroup { name, revision, selector, priority: request.priority, assign, pace, rendered: None };
+    Ok(GroupChange { group, variables: request.variables })
+}
+
+/// Checks the variables of a request.
+///
+/// Rejects the value `[REDACTED]`, which a client sends if it writes back a group that it has read as a viewer.
+fn validate_variables(values: &Variables) -> Result<(), ChangeError> {
+    if let Some((name, _)) = values.iter().find(|(_, value)| ***value == *REPLACEMENT) {
+        let detail = format!(
+            "the value of {name} is the redaction marker {REPLACEMENT}: read the group with an operator token to get the real value"
+        );
+        return Err(ChangeError::invalid("/variables", detail));
+    }
+    variables::validate(values).map_err(|error| ChangeError::invalid("/variables", error))
+}
+
+/// Returns the name of a pace in the API.
+pub fn pace_name(pace: Pace) -> rest::Pace {
+    match pace {
+        Pace::SlowStart => rest::Pace::SlowStart,
+        Pace::AllAtOnce => rest::Pace::AllAtOnce,
+    }
+}
+
+/// Returns a version as the API names it.
+pub fn group_version(version: &VersionRef) -> GroupVersion {
+    GroupVersion { hash: version.hash.to_string(), name: Arc::clone(&version.configuration), version: version.version }
+}

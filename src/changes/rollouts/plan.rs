@@ -1,0 +1,161 @@
+//! Validates the request for a rollout: its stages, its failure limits (*gates*), and the hours in which it may run.
+
+use std::sync::Arc;
+
+use ampora_base::timestamp::parse_rfc3339;
+use ampora_raft::ids::RolloutId;
+use ampora_raft::proposal::{Rendered, StartRollout};
+use ampora_raft::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
+use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
+use ampora_rollouts::schedule::{Schedule, is_time_zone};
+
+use crate::ChangeError;
+use crate::names::{parse_group_selector, validate_name};
+
+/// How far ahead a rollout can be scheduled: 366 days.
+const START_AHEAD_MS_MAX: u64 = 366 * 24 * 3_600_000;
+
+const MINUTES_PER_DAY: u16 = 24 * 60;
+
+/// Validates the request and builds the proposal. The group's variables are substituted into the version later.
+///
+/// # Errors
+/// Fails at the first field that is not valid.
+pub fn to_proposal(request: &NewRollout, wall_ms: u64) -> Result<StartRollout, ChangeError> {
+    let replaces = request.replaces.as_deref().map(str::parse).transpose();
+    let replaces = replaces.map_err(|_| ChangeError::invalid("/replaces", "the rollout ID must be a number"))?;
+    let plan = to_plan(request, wall_ms)?;
+    Ok(StartRollout {
+        group: validate_name(&request.group, "/group")?,
+        configuration: validate_name(&request.configuration.name, "/configuration/name")?,
+        version: request.configuration.version,
+        rendered: Rendered::default(),
+        held_until_ms: plan.as_ref().and_then(|plan| Schedule::of(plan, wall_ms).held_until_ms()),
+        plan: plan.map(Arc::new),
+        replaces: replaces.map(RolloutId),
+    })
+}
+
+fn to_plan(request: &NewRollout, wall_ms: u64) -> Result<Option<StagedPlan>, ChangeError> {
+    let Some(stages) = &request.stages else {
+        if request.gates.is_some()
+            || request.on_gate.is_some()
+            || request.start_at.is_some()
+            || request.window.is_some()
+        {
+            return Err(ChangeError::invalid("/stages", "gates and schedules need stages"));
+        }
+        return Ok(None);
+    };
+    StagedPlan::check_stage_count(stages.len())?;
+    let stages = stages.iter().enumerate().map(|(index, stage)| to_stage(stage, index));
+    let start_ms = request.start_at.as_deref().map(|text| {
+        let start_ms = parse_rfc3339(text).filter(|ms| ms.saturating_sub(wall_ms) <= START_AHEAD_MS_MAX);
+        start_ms.ok_or_else(|| ChangeError::invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
+    });
+    Ok(Some(StagedPlan {
+        stages: stages.collect::<Result<_, _>>()?,
+        gates: to_gates(request.gates.unwrap_or_default()),
+        on_gate: request.on_gate.as_ref().map(to_action).transpose()?.unwrap_or_default(),
+        start_ms: start_ms.transpose()?,
+        window: request.window.as_ref().map(to_window).transpose()?,
+    }))
+}
+
+fn to_stage(stage: &NewStage, index: usize) -> Result<Stage, ChangeError> {
+    let scope = match (&stage.selector, stage.percent) {
+        (Some(text), None) => StageScope::Selector(parse_group_selector(text, &format!("/stages/{index}/selector"))?),
+        (None, Some(percent)) => StageScope::Percent(percent),
+        _ => {
+            return Err(ChangeError::invalid(
+                format!("/stages/{index}"),
+                "a stage needs either a selector or a percent",
+            ));
+        }
+    };
+    let is_manual = match &stage.advance {
+        None | Some(StageAdvance::Auto) => false,
+        Some(StageAdvance::Manual) => true,
+        Some(StageAdvance::Other(name)) => {
+            let detail = format!("unknown variant `{name}`, expected `auto` or `manual`");
+            return Err(ChangeError::invalid(format!("/stages/{index}/advance"), detail));
+        }
+    };
+    Ok(Stage { name: stage.name.clone(), scope, soak_seconds: stage.soak_seconds.unwrap_or(0), is_manual })
+}
+
+fn to_gates(gates: RolloutGates) -> Gates {
+    Gates {
+        percent: PerGate {
+            failed: gates.failed_percent,
+            unhealthy: gates.unhealthy_percent,
+            disconnected: gates.disconnected_percent,
+        },
+        min_agents: gates.min_agents,
+    }
+}
+
+fn to_action(on_gate: &OnGate) -> Result<GateAction, ChangeError> {
+    match on_gate {
+        OnGate::Rollback => Ok(GateAction::RollBack),
+        OnGate::Pause => Ok(GateAction::Pause),
+        OnGate::Other(name) => {
+            Err(ChangeError::invalid("/on_gate", format!("unknown variant `{name}`, expected `rollback` or `pause`")))
+        }
+    }
+}
+
+fn to_window(window: &RolloutWindow) -> Result<ChangeWindow, ChangeError> {
+    if window.days.is_empty() || window.days.iter().any(|day| !Weekday::ALL.contains(day)) {
+        let names: Vec<_> = Weekday::ALL.iter().map(Weekday::as_str).collect();
+        return Err(ChangeError::invalid("/window/days", format!("days must be one or more of {}", names.join(", "))));
+    }
+    let from_minute = parse_minute_of_day(&window.from).filter(|minute| *minute < MINUTES_PER_DAY);
+    let from_minute =
+        from_minute.ok_or_else(|| ChangeError::invalid("/window/from", "expected a time from 00:00 to 23:59"))?;
+    let to_minute = parse_minute_of_day(&window.to).filter(|minute| *minute <= MINUTES_PER_DAY);
+    let to_minute =
+        to_minute.ok_or_else(|| ChangeError::invalid("/window/to", "expected a time from 00:00 to 24:00"))?;
+    if from_minute == to_minute {
+        return Err(ChangeError::invalid("/window/to", "the window never opens; a whole day is 00:00 to 24:00"));
+    }
+    if !is_time_zone(&window.time_zone) {
+        return Err(ChangeError::invalid(
+            "/window/time_zone",
+            "unknown time zone: expected a name such as Europe/Berlin",
+        ));
+    }
+    Ok(ChangeWindow {
+        days: std::array::from_fn(|day| window.days.contains(&Weekday::ALL[day])),
+        from_minute,
+        to_minute,
+        time_zone: Arc::clone(&window.time_zone),
+    })
+}
+
+/// Parses `HH:MM` to minutes after midnight.
+fn parse_minute_of_day(text: &str) -> Option<u16> {
+    let (hour, minute) = text.split_once(':').filter(|(_, minute)| minute.len() == 2)?;
+    let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
+    (minute < 60).then(|| u16::from(hour) * 60 + u16::from(minute))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_documented_default_gates_are_those_of_the_fleet() {
+        assert_eq!(to_gates(RolloutGates::default()), Gates::default());
+    }
+
+    #[test]
+    fn unknown_names_are_rejected() {
+        let stage = NewStage { percent: Some(100), advance: Some("later".into()), ..NewStage::default() };
+        assert_eq!(
+            to_stage(&stage, 0).unwrap_err().to_string(),
+            "unknown variant `later`, expected `auto` or `manual`"
+        );
+        assert!(to_action(&"ignore".into()).is_err());
+    }
+}

@@ -1,0 +1,72 @@
+//! Previews a rollout: lists the agents that each stage would cover.
+
+use std::sync::Arc;
+
+use ampora_base::timestamp::rfc3339;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{RolloutRecord, Stage};
+use ampora_rest::changes::WouldChange;
+use ampora_rest::rollout_plans::StageAdvance;
+use ampora_rest::rollouts::{RolloutPreview, StageExample, StagePreview};
+use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
+use ampora_view::redact;
+
+use crate::groups::group_version;
+use crate::members::visit_members;
+
+/// The maximum number of uids that a preview lists per stage.
+const UIDS_MAX: usize = 1_000;
+
+/// The maximum number of agents that a preview lists by name per stage.
+const EXAMPLES_MAX: usize = 10;
+
+/// Previews the rollout `record`, which a dry run has started in `fleet`.
+pub async fn of(fleet: &Fleet, record: &RolloutRecord, would_change: WouldChange) -> RolloutPreview {
+    let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
+    let mut coverage = Coverage::default();
+    visit_members(fleet, &record.group, |agent| {
+        coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent))
+    })
+    .await;
+    let stages =
+        stages.iter().enumerate().map(|(index, stage)| stage_preview(fleet, stage, coverage.open(index, stage).1));
+    RolloutPreview {
+        dry_run: true,
+        from: record.from.as_ref().map(group_version),
+        group: Arc::clone(&record.group),
+        stages: stages.collect(),
+        starts_at: record.held_until_ms.map(rfc3339),
+        to: group_version(&record.to),
+        would_change,
+        region: None,
+    }
+}
+
+fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {
+    added_agents.sort_unstable_by_key(|agent| (!agent.is_connected, agent.uid));
+    let connected_count = added_agents.partition_point(|agent| agent.is_connected);
+    let examples = added_agents.iter().take(EXAMPLES_MAX).filter_map(|agent| fleet.agent(agent.uid));
+    StagePreview {
+        advance: stage_advance(stage),
+        name: stage.name.clone(),
+        percent: stage.percent(),
+        selector: selector_text(stage),
+        soak_seconds: stage.soak_seconds,
+        agents: connected_count,
+        disconnected: added_agents.len() - connected_count,
+        examples: examples
+            .map(|agent| StageExample { name: redact::shared(&agent.description.name), uid: agent.uid })
+            .collect(),
+        uids: added_agents.iter().take(UIDS_MAX).map(|agent| agent.uid).collect(),
+    }
+}
+
+/// Returns how a stage ends.
+pub fn stage_advance(stage: &Stage) -> StageAdvance {
+    if stage.is_manual { StageAdvance::Manual } else { StageAdvance::Auto }
+}
+
+/// Returns the selector of a stage, with secrets redacted.
+pub fn selector_text(stage: &Stage) -> Option<Arc<str>> {
+    stage.selector().map(|selector| redact::selector(&selector.source))
+}

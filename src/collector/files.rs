@@ -1,0 +1,136 @@
+//! Checks the files of a version, each in the format that its content type names, and reports the result as the REST API
+//! does.
+
+use ampora_proto::config::{File, Files};
+use ampora_rest::checks::{CheckedConfiguration, Finding, Pipeline};
+use ampora_view::redact;
+use serde_json::Value;
+
+use crate::check::{self, SourceFile};
+use crate::components::Component;
+use crate::yaml::{self, SyntaxError};
+
+/// The format of a file, derived from its content type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FileFormat {
+    Yaml,
+    Json,
+    Other,
+}
+
+impl FileFormat {
+    /// Returns the format of a content type; `Other` if it is empty or unknown.
+    fn of(content_type: &str) -> FileFormat {
+        let media = content_type.split(';').next().unwrap_or_default();
+        match &*media.trim().to_ascii_lowercase() {
+            "text/yaml" | "application/yaml" | "application/x-yaml" | "text/x-yaml" => FileFormat::Yaml,
+            "application/json" | "text/json" => FileFormat::Json,
+            media if media.ends_with("+yaml") => FileFormat::Yaml,
+            media if media.ends_with("+json") => FileFormat::Json,
+            _ => FileFormat::Other,
+        }
+    }
+}
+
+/// The result of [`check_files`].
+#[derive(Debug)]
+pub struct CheckedFiles {
+    /// The structure and the findings. The fields that concern agents are empty.
+    pub report: CheckedConfiguration,
+    /// The component types that a collector needs to run the files.
+    pub required: Vec<Component>,
+}
+
+/// A file that is not valid in its format.
+#[derive(Debug)]
+pub struct UnreadableFile {
+    /// Whether the format is YAML rather than JSON.
+    pub is_yaml: bool,
+    /// The first error.
+    pub error: SyntaxError,
+}
+
+/// Checks the YAML files of a version, merged as a collector would receive them.
+pub fn check_files(files: &Files) -> CheckedFiles {
+    let sources = files.iter().map(|file| SourceFile {
+        name: &file.name,
+        body: match FileFormat::of(&file.content_type) {
+            FileFormat::Yaml => &file.body,
+            // A supervisor merges every file, whatever its content type.
+            _ if yaml::read(&file.body).is_ok() => &file.body,
+            FileFormat::Json | FileFormat::Other => &[],
+        },
+    });
+    let sources: Vec<_> = sources.collect();
+    let found = check::check(&sources, redact::is_secret);
+    let pipelines = found.pipelines.into_iter().map(|pipeline| Pipeline {
+        signal: pipeline.signal().to_owned(),
+        exporters: pipeline.exporters,
+        name: pipeline.name,
+        processors: pipeline.processors,
+        receivers: pipeline.receivers,
+    });
+    let report = CheckedConfiguration {
+        connectors: found.connectors,
+        extensions: found.extensions,
+        findings: found.findings.into_iter().map(|finding| describe_finding(files, finding)).collect(),
+        pipelines: pipelines.collect(),
+        ..CheckedConfiguration::default()
+    };
+    CheckedFiles { report, required: found.required_components }
+}
+
+/// Converts a finding of the checker into its API representation. Looks up the file name in `files`, and redacts
+/// the message.
+pub fn describe_finding(files: &Files, found: check::Finding) -> Finding {
+    let location = found.location;
+    let file = files.iter().nth(location.file);
+    Finding {
+        column: location.column,
+        end_column: location.end_column,
+        end_line: location.end_line,
+        file: file.map_or_else(String::new, |file| file.name.clone()),
+        line: location.line,
+        message: redact::text(&found.message).into_owned(),
+        path: found.path,
+        rule: found.rule.to_owned(),
+        severity: found.severity,
+    }
+}
+
+/// Parses a file according to its format, and returns whether it has content.
+///
+/// # Errors
+/// Fails if a YAML or JSON file has a syntax error.
+pub fn parses_with_content(file: &File) -> Result<bool, UnreadableFile> {
+    match FileFormat::of(&file.content_type) {
+        FileFormat::Yaml => {
+            let parsed = yaml::read(&file.body);
+            let parsed = parsed.map_err(|error| UnreadableFile { is_yaml: true, error })?;
+            Ok(parsed.has_content)
+        }
+        FileFormat::Json => {
+            let value = serde_json::from_slice::<Value>(&file.body);
+            let value = value.map_err(|error| UnreadableFile { is_yaml: false, error: json_error(&error) })?;
+            Ok(has_content(&value))
+        }
+        // A file with only comments or `null` counts as empty in any format.
+        FileFormat::Other => Ok(yaml::read(&file.body).map_or(true, |parsed| parsed.has_content)),
+    }
+}
+
+fn has_content(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
+    }
+}
+
+fn json_error(error: &serde_json::Error) -> SyntaxError {
+    let (line, column) = (error.line(), error.column());
+    // The message from `serde_json` ends with the position, which is reported separately.
+    let suffix = format!(" at line {line} column {column}");
+    SyntaxError { line, column, message: error.to_string().replacen(&suffix, "", 1) }
+}
