@@ -118,9 +118,10 @@ impl ChangeContext<'_> {
             origin: self.origin.clone(),
             proposal: proposal.clone(),
         };
-        match copy.fleet.apply(view.applied_index.saturating_add(1), &entry).outcome {
-            Outcome::Rejected(rejection) => Err(rejection.into()),
-            outcome => Ok((copy, outcome)),
+        let outcome = copy.fleet.apply(view.applied_index.saturating_add(1), &entry).outcome;
+        if let Outcome::Rejected(rejection) = outcome {
+            return Err(rejection.into());
         }
+        Ok((copy, outcome))
     }
 }

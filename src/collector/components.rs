@@ -89,7 +89,6 @@ pub(super) fn normalize_type(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ampora_rest::checks;
     use serde_json::json;
 
     use super::*;

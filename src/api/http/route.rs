@@ -87,24 +87,12 @@ impl Route {
     ) -> Route {
         let method =
             MethodFilter::try_from(endpoint.signature.method.clone()).expect("endpoints have standard methods");
-        Route::with_handler(endpoint.signature, access, on(method, handler))
-    }
-
-    /// Creates a route that changes the fleet. It accepts an idempotency key, and has the errors of a proposal.
-    pub(crate) fn write<const N: usize, R, Q, B, T: 'static>(
-        endpoint: Endpoint<N, R, Q, B>,
-        access: Access,
-        handler: impl Handler<T, Api>,
-    ) -> Route {
-        Route::new(endpoint, access, handler).with_idempotency()
-    }
-
-    pub(crate) fn with_handler(endpoint: &'static Signature, access: Access, handler: MethodRouter<Api>) -> Route {
+        let endpoint = endpoint.signature;
         let tag = endpoint.path.strip_prefix("/api/v1/").unwrap_or("health");
         Route {
             endpoint,
             access,
-            handler,
+            handler: on(method, handler),
             across_regions: None,
             tag: tag.split('/').next().unwrap_or(tag),
             text: "",
@@ -115,8 +103,13 @@ impl Route {
         }
     }
 
-    pub(crate) fn with_idempotency(self) -> Route {
-        self.header("Idempotency-Key").with_proposal_errors().errors(&[
+    /// Creates a route that changes the fleet. It accepts an idempotency key, and has the errors of a proposal.
+    pub(crate) fn write<const N: usize, R, Q, B, T: 'static>(
+        endpoint: Endpoint<N, R, Q, B>,
+        access: Access,
+        handler: impl Handler<T, Api>,
+    ) -> Route {
+        Route::new(endpoint, access, handler).header("Idempotency-Key").with_proposal_errors().errors(&[
             Code::IdempotencyKeyInvalid,
             Code::IdempotencyKeyReused,
             Code::LimitReached,
@@ -183,12 +176,7 @@ impl Route {
         self.add_response(status, text, Some((media, describe_type::<T>)))
     }
 
-    pub(crate) fn add_response(
-        mut self,
-        status: u16,
-        text: &'static str,
-        content: Option<(&'static str, DescribeType)>,
-    ) -> Route {
+    fn add_response(mut self, status: u16, text: &'static str, content: Option<(&'static str, DescribeType)>) -> Route {
         self.responses.insert(status, ResponseSpec { text, content, headers: BTreeMap::new() });
         self
     }

@@ -1,6 +1,7 @@
 //! The client subcommands and their shared arguments.
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use ampora_rest::groups::Assignment;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::{
@@ -179,6 +180,17 @@ pub struct VersionName {
     pub name: String,
     /// The version number, or `None` for the newest version.
     pub version: Option<u32>,
+}
+
+impl From<VersionName> for Assignment {
+    fn from(VersionName { name, version }: VersionName) -> Self {
+        Self { name, version }
+    }
+}
+
+/// Like [`one_of`], for names that each have a description in the help.
+pub(super) fn described(names: impl Iterator<Item = (&'static str, &'static str)>) -> PossibleValuesParser {
+    PossibleValuesParser::new(names.map(|(name, about)| PossibleValue::new(name).help(about.trim_end_matches('.'))))
 }
 
 /// Parses `NAME` or `NAME@V`.

@@ -6,19 +6,21 @@ use std::path::PathBuf;
 use ampora_collector::files::check_files;
 use ampora_collector::yaml;
 use ampora_proto::config::{File, Files};
+use ampora_rest::checks::{
+    CHECK_CONFIGURATION, CheckScope, CheckedConfiguration, ConfigurationDraft, Finding, Pipeline, Severity,
+};
+use ampora_rest::client::Reply;
+use ampora_rest::configurations::NewFile;
 use bytes::Bytes;
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
 
 use super::args::parse_name;
+use super::cells::{cell, optional};
 use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::Client;
-use super::legacy::Body;
-use super::legacy::Call;
 use super::output::{Output, Renderers};
-use super::text::{cell, counted, escape, items, number, text_at};
+use super::text::{counted, escape};
 use super::{build_runtime, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, print};
@@ -59,7 +61,7 @@ pub(crate) fn check_collector(
     let connection = args.connection.or(leading_args);
     let output = output_settings(&connection, process);
     let report = match &args.group {
-        None => check_locally(&files)?,
+        None => check_locally(&files)?.into(),
         Some(group) => {
             let client = Client::new(connect::find(connection, process)?)?;
             let runtime = build_runtime()?;
@@ -69,9 +71,8 @@ pub(crate) fn check_collector(
         }
     };
     print_report(&report, &files, output)?;
-    let findings = items(&report, "findings").iter();
-    let error_count = findings.filter(|finding| finding["severity"] == "error").count();
-    match error_count + items(&report, "missing_components").len() {
+    let error_count = report.body.findings.iter().filter(|finding| finding.severity == Severity::Error).count();
+    match error_count + report.body.missing_components.len() {
         0 => Ok(()),
         count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
     }
@@ -97,7 +98,7 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
     files.collect()
 }
 
-fn check_locally(files: &[InputFile]) -> Result<Value, ClientError> {
+fn check_locally(files: &[InputFile]) -> Result<CheckedConfiguration, ClientError> {
     let files = files.iter().map(|file| File {
         name: file.name.clone(),
         content_type: "text/yaml".to_owned(),
@@ -105,49 +106,52 @@ fn check_locally(files: &[InputFile]) -> Result<Value, ClientError> {
     });
     let files = Files::new(files.collect());
     let files = files.map_err(|error| ClientError::Usage(error.to_string()))?;
-    serde_json::to_value(check_files(&files).report).map_err(|error| ClientError::Usage(error.to_string()))
+    Ok(check_files(&files).report)
 }
 
-async fn check_on_node(client: &Client, group: &str, files: &[InputFile]) -> Result<Value, ClientError> {
-    let files = files.iter().map(|file| json!({"name": file.name, "content_type": "text/yaml", "body": file.text}));
-    let files: Vec<Value> = files.collect();
-    let call = Call::new(Method::POST, &["configurations", "check"])
-        .with("group", Some(group))
-        .body(Body::Json(json!({ "files": files })));
-    Ok(client.old_call(call).await?.body)
+async fn check_on_node(
+    client: &Client,
+    group: &str,
+    files: &[InputFile],
+) -> Result<Reply<CheckedConfiguration>, ClientError> {
+    let files = files.iter().map(|file| NewFile {
+        name: file.name.clone(),
+        content_type: Some("text/yaml".to_owned()),
+        body: Some(file.text.clone()),
+        body_base64: None,
+    });
+    let draft = ConfigurationDraft { files: files.collect(), ..ConfigurationDraft::default() };
+    let scope = CheckScope { group: Some(group.to_owned()), selector: None };
+    client.call(CHECK_CONFIGURATION.call().query(&scope).body(&draft)).await
 }
 
 /// The renderers for all formats except tables, which [`print_report`] prints itself.
-const MACHINE_READABLE: Renderers<serde_json::Value> = Renderers {
+const MACHINE_READABLE: Renderers<CheckedConfiguration> = Renderers {
     text: |_, _| String::new(),
-    names: |report| {
-        let findings = items(report, "findings").iter();
-        findings.map(|finding| cell(finding, "/rule")).collect()
-    },
+    names: |report| report.findings.iter().map(|finding| finding.rule.clone()).collect(),
 };
 
-fn print_report(report: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
+fn print_report(report: &Reply<CheckedConfiguration>, files: &[InputFile], output: Output) -> Result<(), CliError> {
     if output.is_human_readable() {
-        return print(&report_text(report, files));
+        return print(&report_text(&report.body, files));
     }
-    output.old_show(report, MACHINE_READABLE, 0)
+    output.show(report, MACHINE_READABLE, 0)
 }
 
-fn report_text(report: &Value, files: &[InputFile]) -> String {
-    let findings = items(report, "findings").iter();
+fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
+    let findings = report.findings.iter();
     let mut text: String = findings.map(|finding| finding_text(finding, files)).collect();
-    for missing in items(report, "missing_components") {
+    for missing in &report.missing_components {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
-            counted(number(missing, "/agents"), "agent", "agents"),
-            if number(missing, "/agents") == 1 { "lacks" } else { "lack" },
-            cell(missing, "/kind"),
-            cell(missing, "/type"),
-            cell(missing, "/examples/0"),
+            counted(missing.agents as u64, "agent", "agents"),
+            if missing.agents == 1 { "lacks" } else { "lack" },
+            cell(&missing.kind),
+            cell(&missing.r#type),
+            optional(missing.examples.first()),
         ));
     }
-    let pipelines = items(report, "pipelines").iter();
-    text.extend(pipelines.map(pipeline_text));
+    text.extend(report.pipelines.iter().map(pipeline_text));
     if text.is_empty() {
         return "no problems found\n".to_owned();
     }
@@ -155,21 +159,18 @@ fn report_text(report: &Value, files: &[InputFile]) -> String {
 }
 
 /// Formats a finding with its source line underlined.
-fn finding_text(finding: &Value, files: &[InputFile]) -> String {
-    let headline = format!("{}: {}\n", cell(finding, "/severity"), cell(finding, "/message"));
-    let name = finding["file"].as_str().unwrap_or_default();
-    let file = files.iter().find(|file| file.name == name);
-    let (line, column) = (number(finding, "/line"), number(finding, "/column"));
-    let line_index = usize::try_from(line).unwrap_or(usize::MAX).saturating_sub(1);
+fn finding_text(finding: &Finding, files: &[InputFile]) -> String {
+    let headline = format!("{}: {}\n", cell(&finding.severity), cell(&finding.message));
+    let file = files.iter().find(|file| file.name == finding.file);
+    let (line, column) = (finding.line, finding.column);
+    let line_index = line.saturating_sub(1);
     let Some((file, source)) = file.and_then(|file| Some((file, file.text.lines().nth(line_index)?))) else {
         return format!("{headline}\n");
     };
     let margin = " ".repeat(line.to_string().len());
-    let caret_start = usize::try_from(column).unwrap_or(1).max(1) - 1;
+    let caret_start = column.saturating_sub(1);
     let line_width = source.chars().count();
-    let is_one_line = number(finding, "/end_line") == line;
-    let caret_end = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
-    let caret_end = if is_one_line { caret_end.saturating_sub(1) } else { line_width };
+    let caret_end = if finding.end_line == line { finding.end_column.saturating_sub(1) } else { line_width };
     let caret_count = caret_end.min(line_width).saturating_sub(caret_start).max(1);
     // Keep tabs, so that the carets line up with the text.
     let padding = source.chars().take(caret_start);
@@ -183,14 +184,15 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
 }
 
 /// Formats a pipeline as a tree of its receivers, processors and exporters.
-fn pipeline_text(pipeline: &Value) -> String {
-    let parts = ["receivers", "processors", "exporters"].map(|part| {
-        let names = items(pipeline, part).iter();
-        let names: Vec<String> = names.filter_map(|name| text_at(name, "")).collect();
+fn pipeline_text(pipeline: &Pipeline) -> String {
+    let parts =
+        [("receivers", &pipeline.receivers), ("processors", &pipeline.processors), ("exporters", &pipeline.exporters)];
+    let parts = parts.map(|(part, names)| {
+        let names: Vec<_> = names.iter().filter(|name| !name.is_empty()).map(cell).collect();
         (part, names.join(", "))
     });
     let parts: Vec<_> = parts.into_iter().filter(|(_, names)| !names.is_empty()).collect();
-    let mut text = format!("{}\n", cell(pipeline, "/name"));
+    let mut text = format!("{}\n", cell(&pipeline.name));
     for (index, (part, names)) in parts.iter().enumerate() {
         let branch = if index + 1 == parts.len() { "└─" } else { "├─" };
         text.push_str(&format!("{branch} {part}: {names}\n"));
@@ -200,6 +202,9 @@ fn pipeline_text(pipeline: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::checks::{ComponentKind, MissingComponent};
+    use uuid::Uuid;
+
     use super::*;
 
     fn output_for(source: &str) -> String {
@@ -236,9 +241,14 @@ logs
 
     #[test]
     fn missing_component_is_reported_as_an_error() {
-        let missing = json!({"agents": 2, "kind": "exporter", "type": "kafka", "examples": ["u1"]});
-        let report = json!({"missing_components": [missing]});
+        let missing = MissingComponent {
+            agents: 2,
+            examples: vec![Uuid::nil()],
+            kind: ComponentKind::Exporter,
+            r#type: "kafka".to_owned(),
+        };
+        let report = CheckedConfiguration { missing_components: vec![missing], ..CheckedConfiguration::default() };
         let text = report_text(&report, &[]);
-        assert_eq!(text, "error: 2 agents lack the exporter kafka, such as u1\n\n");
+        assert_eq!(text, format!("error: 2 agents lack the exporter kafka, such as {}\n\n", Uuid::nil()));
     }
 }

@@ -5,21 +5,24 @@ pub(super) mod upload;
 
 use std::path::PathBuf;
 
+use ampora_rest::checks::Finding;
+use ampora_rest::configurations::{
+    CREATE_VERSION, Configuration, ConfigurationList, CreatedVersion, DELETE_CONFIGURATION, FileWithBody,
+    LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
+};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
-use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use http::StatusCode;
 
-use super::CommandContext;
+use self::upload::Content;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
-use super::cells::unless_empty;
+use super::cells::{age, cell, optional, short_hash, unless_empty};
 use super::error::ClientError;
-use super::legacy::Call;
 use super::output::Renderers;
-use super::text::{
-    RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table, text_at, version, warning,
-};
+use super::table::Table;
+use super::text::{RenderOptions, card, counted, escape_lines};
+use super::{CommandContext, watch};
 use crate::args::Format;
 use crate::{CliError, print_bytes};
 
@@ -108,79 +111,78 @@ pub struct VersionsArgs {
     limit: LimitArgs,
 }
 
-const LIST: Renderers<serde_json::Value> = Renderers {
-    text: list_text,
-    names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
-};
+const LIST: Renderers<ConfigurationList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|item| item.name.to_string()).collect() };
 
-const VERSIONS: Renderers<serde_json::Value> = Renderers {
+const VERSIONS: Renderers<Configuration> = Renderers {
     text: versions_text,
-    names: |response| items(response, "versions").iter().map(|item| version(item, "")).collect(),
+    names: |configuration| configuration.versions.iter().map(|item| version_name(&item.name, item.version)).collect(),
 };
 
-const DETAILS: Renderers<serde_json::Value> =
-    Renderers { text: details_text, names: |response| vec![version(response, "")] };
+const DETAILS: Renderers<VersionWithFiles> =
+    Renderers { text: details_text, names: |shown| vec![version_name(&shown.name, shown.version)] };
 
-const CREATED: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| put_text(response, true), names: |response| vec![version(response, "")] };
-
-const UNCHANGED: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| put_text(response, false), names: |response| vec![version(response, "")] };
-
-const DELETED: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| format!("{} deleted\n", cell(response, "/name")),
-    names: |response| vec![cell(response, "/name")],
+const CREATED: Renderers<CreatedVersion> = Renderers {
+    text: |created, _| put_text(created, true),
+    names: |created| vec![version_name(&created.version.name, created.version.version)],
 };
+
+const UNCHANGED: Renderers<CreatedVersion> =
+    Renderers { text: |newest, _| put_text(newest, false), names: CREATED.names };
+
+const DELETED: Renderers<String> =
+    Renderers { text: |name, _| format!("{} deleted\n", cell(name)), names: |name| vec![name.clone()] };
 
 pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
+    let client = &context.client;
     match command {
         ConfigsCommand::Put(args) => put(context, args).await,
         ConfigsCommand::List(args) => {
-            let call = Call::get(&["configurations"]);
-            let fetch = async || {
-                let call = call.clone();
-                context.client.old_pages(call, "items", args.limit.limit).await
-            };
-            super::legacy::old_watch(context, args.watch, LIST, fetch).await
+            let fetch = async || client.list(LIST_CONFIGURATIONS.call(), args.limit.limit).await;
+            watch::show(context, args.watch, LIST, fetch).await
         }
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
-            let call = Call::get(&["configurations", &args.name]);
-            let response = context.client.old_pages(call, "versions", args.limit.limit).await?;
-            context.old_show_list(&response, VERSIONS)
+            let reply = client.pages(SHOW_CONFIGURATION.at([&args.name]), "versions", args.limit.limit).await?;
+            context.show_list(&reply, VERSIONS)
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
         ConfigsCommand::Delete { name } => {
-            let call = Call::new(Method::DELETE, &["configurations", &name]);
-            context.client.old_call(call).await?;
-            // The response has no body, so there is nothing to print as JSON or YAML.
-            if matches!(context.output.format, Format::Json | Format::Yaml) {
-                return Ok(());
-            }
-            context.old_show(&json!({"name": name}), DELETED)
+            client.call(DELETE_CONFIGURATION.at([&name])).await?;
+            show_deleted(context, name)
         }
     }
 }
 
+/// Reports the deletion of a configuration or a group.
+pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(), CliError> {
+    // The response has no body, so there is nothing to print as JSON or YAML.
+    if matches!(context.output.format, Format::Json | Format::Yaml) {
+        return Ok(());
+    }
+    context.show(&name.into(), DELETED)
+}
+
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["configurations", &args.name, "versions"])
-        .with("comment", args.comment.as_ref())
-        .with("allow_empty", args.allow_empty.then_some(true))
-        .body(upload::body(&args.files, args.file_name.as_deref())?);
-    let response = context.client.old_call(call).await?;
-    let is_created = response.status == StatusCode::CREATED;
-    context.old_show(&response.body, if is_created { CREATED } else { UNCHANGED })
+    let query = UploadQuery { allow_empty: args.allow_empty.then_some(true), comment: args.comment };
+    let call = CREATE_VERSION.at([&args.name]).query(&query);
+    let call = match upload::content(&args.files, args.file_name.as_deref())? {
+        Content::Yaml(bytes) => call.raw_body("text/yaml", bytes),
+        Content::Files(version) => call.body(&version),
+    };
+    let reply = context.client.call(call).await?;
+    context.show(&reply, if reply.status == StatusCode::CREATED { CREATED } else { UNCHANGED })
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let VersionName { name, version } = args.version;
     let number = version.map_or("newest".to_owned(), |version| version.to_string());
-    let call = Call::get(&["configurations", &name, "versions", &number]).with("raw", args.raw.then_some("true"));
-    let response = context.client.get(call).await?;
+    let query = VersionQuery { raw: args.raw.then_some(true), hash: None };
+    let reply = context.client.call(SHOW_VERSION.at([&name, &number]).query(&query)).await?;
     if !args.raw || !context.output.is_human_readable() {
-        return context.old_show(&response, DETAILS);
+        return context.show(&reply, DETAILS);
     }
-    match items(&response, "files") {
+    match &reply.body.files[..] {
         [file] => print_bytes(&file_bytes(file)),
         files => {
             Err(ClientError::Usage(format!("--raw prints one file and this version has {}: add -o json", files.len()))
@@ -190,89 +192,75 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
 }
 
 /// Returns the content of a file, decoding base64 if it is binary.
-pub(super) fn file_bytes(file: &Value) -> Vec<u8> {
-    let string_field = |field: &str| file.get(field).and_then(Value::as_str);
-    match (string_field("body"), string_field("body_base64")) {
+pub(super) fn file_bytes(file: &FileWithBody) -> Vec<u8> {
+    match (&file.body, &file.body_base64) {
         (Some(body), _) => body.as_bytes().to_vec(),
         (None, Some(encoded)) => STANDARD.decode(encoded).unwrap_or_default(),
         (None, None) => Vec::new(),
     }
 }
 
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["NAME", "NEWEST", "VERSIONS", "HASH", "UPDATED", "BY"];
-    if options.is_wide {
-        head[3] = "FULL HASH";
-    }
-    let rows = items(response, "items").iter().map(|item| {
-        vec![
-            cell(item, "/name"),
-            cell(item, "/newest"),
-            cell(item, "/versions_count"),
-            hash_cell(item, options),
-            age(item, "/updated_at", options.now_ms),
-            cell(item, "/updated_by"),
-        ]
-    });
-    let empty = "there are no configurations: create one with `ampora configs put NAME FILE`";
-    table(&head, rows.collect(), empty)
+fn version_name(configuration: &str, number: u32) -> String {
+    cell(format_args!("{configuration}@{number}"))
 }
 
-fn versions_text(response: &Value, options: &RenderOptions) -> String {
-    let rows = items(response, "versions").iter().map(|item| {
-        let size: u64 = items(item, "files").iter().map(|file| number(file, "/size")).sum();
-        vec![
-            version(item, ""),
-            hash_cell(item, options),
-            size.to_string(),
-            age(item, "/created_at", options.now_ms),
-            cell(item, "/created_by"),
-            cell(item, "/comment"),
-        ]
-    });
-    let head = ["VERSION", "HASH", "BYTES", "CREATED", "BY", "COMMENT"];
-    table(&head, rows.collect(), "there are no versions")
+fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
+    Table::new(&list.items, options)
+        .column("NAME", |item| &item.name)
+        .column("NEWEST", |item| item.newest)
+        .column("VERSIONS", |item| item.versions_count)
+        .column(if options.is_wide { "FULL HASH" } else { "HASH" }, |item| {
+            hash_cell(item.hash.as_deref().unwrap_or_default(), options)
+        })
+        .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now_ms))
+        .column("BY", |item| optional(item.updated_by.as_ref()))
+        .render("there are no configurations: create one with `ampora configs put NAME FILE`")
 }
 
-fn hash_cell(item: &Value, options: &RenderOptions) -> String {
-    if options.is_wide { cell(item, "/hash") } else { short_hash(item, "/hash") }
+fn versions_text(configuration: &Configuration, options: &RenderOptions) -> String {
+    Table::new(&configuration.versions, options)
+        .column("VERSION", |item| version_name(&item.name, item.version))
+        .column("HASH", |item| hash_cell(&item.hash, options))
+        .column("BYTES", |item| item.files.iter().map(|file| u64::from(file.size)).sum::<u64>())
+        .column("CREATED", |item| age(&item.created_at, options.now_ms))
+        .column("BY", |item| &item.created_by)
+        .column("COMMENT", |item| &item.comment)
+        .render("there are no versions")
+}
+
+fn hash_cell(hash: &str, options: &RenderOptions) -> String {
+    if options.is_wide { cell(hash) } else { short_hash(hash) }
 }
 
 /// Formats the result of `configs put`. `is_created` is false if the newest version already had the same content.
-fn put_text(response: &Value, is_created: bool) -> String {
-    let (version, hash) = (version(response, ""), cell(response, "/hash"));
-    let message = match text_at(response, "/same_bytes_as") {
-        _ if !is_created => {
-            format!("{version} is the newest version and has these bytes already, hash {hash}")
-        }
-        Some(earlier_version) => {
-            let name = cell(response, "/name");
-            format!("{version} created, hash {hash}: the same bytes as {name}@{earlier_version}")
-        }
+fn put_text(created: &CreatedVersion, is_created: bool) -> String {
+    let name = &created.version.name;
+    let (version, hash) = (version_name(name, created.version.version), cell(&created.version.hash));
+    let message = match created.same_bytes_as {
+        _ if !is_created => format!("{version} is the newest version and has these bytes already, hash {hash}"),
+        Some(earlier) => format!("{version} created, hash {hash}: the same bytes as {}", version_name(name, earlier)),
         None => format!("{version} created, hash {hash}"),
     };
-    let findings = items(response, "findings").iter();
-    let warnings: String = findings.map(|finding| warning(finding) + "\n").collect();
+    let warnings: String = created.findings.iter().map(|finding| warning_text(finding) + "\n").collect();
     format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
 }
 
-fn details_text(response: &Value, options: &RenderOptions) -> String {
-    let mut lines = vec![
-        ("version", version(response, "")),
-        ("hash", cell(response, "/hash")),
-        ("created", format!("{} by {}", age(response, "/created_at", options.now_ms), cell(response, "/created_by"))),
-    ];
-    lines.extend(text_at(response, "/comment").map(|comment| ("comment", comment)));
-    card(&lines) + &files_text(response)
+/// Formats a finding as a warning with its location.
+fn warning_text(Finding { file, line, column, message, .. }: &Finding) -> String {
+    let file = unless_empty(file).map_or_else(String::new, |file| format!("{file}, "));
+    format!("warning: {file}line {line}, column {column}: {}", cell(message))
 }
 
-/// Formats the files of a response, each below a header line.
-fn files_text(response: &Value) -> String {
-    let text = |file: &Value, field: &str| file[field].as_str().unwrap_or_default().to_owned();
-    items(response, "files")
-        .iter()
-        .map(|file| file_text(&text(file, "name"), &text(file, "content_type"), &file_bytes(file)))
-        .collect()
+fn details_text(shown: &VersionWithFiles, options: &RenderOptions) -> String {
+    let mut lines = vec![
+        ("version", version_name(&shown.name, shown.version)),
+        ("hash", cell(&shown.hash)),
+        ("created", format!("{} by {}", age(&shown.created_at, options.now_ms), cell(&shown.created_by))),
+    ];
+    lines.extend(unless_empty(&shown.comment).map(|comment| ("comment", comment)));
+    let mut text = card(&lines);
+    text.extend(shown.files.iter().map(|file| file_text(&file.name, &file.content_type, &file_bytes(file))));
+    text
 }
 
 /// Formats a file below a header line.
@@ -290,65 +278,4 @@ pub(super) fn file_text(name: &str, content_type: &str, bytes: &[u8]) -> String 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
-
-    fn version_json(files: &Value) -> Value {
-        json!({
-            "name": "edge", "version": 3, "hash": "0123456789abcdef", "files": files, "comment": "",
-            "created_at": "1970-01-01T00:00:00.000Z", "created_by": "admin",
-        })
-    }
-
-    #[test]
-    fn put_reports_whether_the_version_is_new() {
-        let response = version_json(&json!([]));
-        let hint = "\nassign it with: ampora groups put GROUP --config edge@3\n";
-        assert_eq!(put_text(&response, true), format!("edge@3 created, hash 0123456789abcdef{hint}"));
-        let unchanged = "edge@3 is the newest version and has these bytes already";
-        assert!(put_text(&response, false).starts_with(unchanged));
-        let mut response = response;
-        response["same_bytes_as"] = json!(1);
-        assert_eq!(
-            put_text(&response, true),
-            format!("edge@3 created, hash 0123456789abcdef: the same bytes as edge@1{hint}")
-        );
-    }
-
-    #[test]
-    fn version_details_are_followed_by_the_files() {
-        let response = version_json(&json!([
-            {"name": "", "content_type": "text/yaml", "size": 5, "body": "a: 1"},
-            {"name": "b.bin", "content_type": "", "size": 2, "body_base64": "//4="},
-        ]));
-        assert_eq!(
-            details_text(&response, &OPTIONS),
-            "version  edge@3\n\
-             hash     0123456789abcdef\n\
-             created  60s ago by admin\n\
-             \n# unnamed file, text/yaml\na: 1\n\
-             \n# file b.bin\n# 2 bytes that are not text\n"
-        );
-    }
-
-    #[test]
-    fn file_bytes_decodes_text_and_base64() {
-        assert_eq!(file_bytes(&json!({"body": "a\r\n"})), b"a\r\n");
-        assert_eq!(file_bytes(&json!({"body_base64": "//4="})), [0xff, 0xfe]);
-    }
-
-    #[test]
-    fn versions_are_listed_with_their_size_and_comment() {
-        let mut item = version_json(&json!([{"name": "", "size": 7}, {"name": "b", "size": 5}]));
-        item["comment"] = json!("first");
-        let text = versions_text(&json!({"versions": [item]}), &OPTIONS);
-        assert_eq!(
-            text,
-            "VERSION  HASH          BYTES  CREATED  BY     COMMENT\n\
-             edge@3   0123456789ab  12     60s ago  admin  first\n"
-        );
-        assert!(list_text(&json!({"items": []}), &OPTIONS).contains("ampora configs put"));
-    }
-}
+mod tests;

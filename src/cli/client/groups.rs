@@ -1,27 +1,28 @@
 //! `ampora groups`: manages groups and their assigned configurations. A selector defines a group's agents.
 
-use std::path::PathBuf;
-
-use actions::{ActionArgs, PreviewArgs};
-use clap::{Subcommand, ValueEnum};
-use dry_run::{affected_uids, dry_run_text};
-use http::{Method, StatusCode};
-use serde_json::{Map, Value, json};
-
-use super::CommandContext;
-use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
-use super::error::ClientError;
-use super::legacy::Body;
-use super::legacy::Call;
-use super::output::Renderers;
-use super::regions::scope::list_table;
-use super::text::{RenderOptions, age, card, cell, counted, items, number, text_at, version};
-use crate::CliError;
-
 mod actions;
 mod dry_run;
 mod empty;
 mod variables;
+
+use std::path::PathBuf;
+
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::groups::{
+    Group, GroupList, LIFT_QUARANTINE, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, REVERT_GROUP, SHOW_GROUP,
+};
+use clap::Subcommand;
+use http::StatusCode;
+
+use self::actions::{ActionArgs, PreviewArgs};
+use super::args::{LimitArgs, VersionName, WatchArgs, described, parse_name, parse_version_name};
+use super::cells::{age, cell, optional};
+use super::error::ClientError;
+use super::output::Renderers;
+use super::table::Table;
+use super::text::{RenderOptions, card, counted};
+use super::{CommandContext, watch};
+use crate::CliError;
 
 /// The subcommands of `ampora groups`.
 #[derive(Debug, Subcommand)]
@@ -107,28 +108,20 @@ pub struct PutArgs {
     #[arg(long, conflicts_with = "assign")]
     no_config: bool,
     /// Rollout pace: slow-start (ten agents first, doubling as they confirm) or all-at-once
-    #[arg(long, value_enum, hide_possible_values = true)]
-    pace: Option<Pace>,
+    #[arg(long, hide_possible_values = true)]
+    #[arg(value_parser = described(Pace::ALL.iter().map(|pace| (pace.as_str(), pace.description()))))]
+    pace: Option<String>,
     #[command(flatten)]
     variables: variables::VariableArgs,
     /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
-    max_affected: Option<u32>,
+    max_affected: Option<usize>,
     /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
     /// Only show which agents would change
     #[arg(long)]
     dry_run: bool,
-}
-
-/// The pace of a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Pace {
-    /// Ten agents first, doubling as they confirm.
-    SlowStart,
-    /// All agents at once.
-    AllAtOnce,
 }
 
 /// Arguments of `groups list`.
@@ -154,43 +147,30 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-const LIST: Renderers<serde_json::Value> = Renderers {
-    text: list_text,
-    names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
-};
+const LIST: Renderers<GroupList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|group| group.name.to_string()).collect() };
 
-const DETAILS: Renderers<serde_json::Value> =
-    Renderers { text: details_text, names: |response| vec![cell(response, "/name")] };
+const DETAILS: Renderers<Group> = Renderers { text: details_text, names: |group| vec![group.name.to_string()] };
 
-const CREATED: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| put_text(response, "created"), names: DETAILS.names };
+const CREATED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "created"), names: DETAILS.names };
 
-const CHANGED: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| put_text(response, "changed"), names: DETAILS.names };
+const CHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "changed"), names: DETAILS.names };
 
-const DRY_RUN: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| dry_run_text(response), names: |response| affected_uids(response) };
-
-const UNCHANGED: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| put_text(response, "unchanged"), names: DETAILS.names };
+const UNCHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "unchanged"), names: DETAILS.names };
 
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
         GroupsCommand::Put(args) => put(context, args).await,
         GroupsCommand::List(args) => {
-            let call = Call::get(&["groups"]);
-            let fetch = async || {
-                let call = call.clone();
-                context.client.old_pages(call, "items", args.limit.limit).await
-            };
-            super::legacy::old_watch(context, args.watch, LIST, fetch).await
+            let fetch = async || context.client.list(LIST_GROUPS.call(), args.limit.limit).await;
+            watch::show(context, args.watch, LIST, fetch).await
         }
         GroupsCommand::Preview(args) => actions::preview(context, args).await,
-        GroupsCommand::Lift(args) => actions::post_action(context, args, &["quarantine", "lift"]).await,
-        GroupsCommand::Revert(args) => actions::post_action(context, args, &["revert"]).await,
+        GroupsCommand::Lift(args) => actions::change(context, args, LIFT_QUARANTINE).await,
+        GroupsCommand::Revert(args) => actions::change(context, args, REVERT_GROUP).await,
         GroupsCommand::Show(args) => {
-            let fetch = async || context.client.get(Call::get(&["groups", &args.name])).await;
-            super::legacy::old_watch(context, args.watch, DETAILS, fetch).await
+            let fetch = async || context.client.call(SHOW_GROUP.at([&args.name])).await;
+            watch::show(context, args.watch, DETAILS, fetch).await
         }
         GroupsCommand::Delete(args) => actions::delete(context, args).await,
     }
@@ -198,161 +178,118 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
 
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let mut body = request_body(&args)?;
-    let before = context.client.get(Call::get(&["groups", &args.name]));
     // Ignore errors: this request fails if the group does not exist yet.
-    let before = before.await.ok();
+    let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
     let revision = args.variables.merge_into(&mut body, before.as_ref());
-    let call = Call::new(Method::PUT, &["groups", &args.name])
-        .with("dry_run", args.dry_run.then_some(true))
-        .at_revision(revision)
-        .body(Body::Json(body));
-    let mut response = context.client.old_call(call).await?;
-    if args.dry_run
-        && context.output.is_human_readable()
-        && let Some(before) = &before
-    {
-        // `dry_run_text` suggests a diff from this version to the new one.
-        response.body["from"] = before["settled"].clone();
-    }
-    let renderers = match response.status {
-        _ if args.dry_run => DRY_RUN,
+    let query = ChangeQuery { dry_run: args.dry_run.then_some(true), max_affected: None };
+    let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(revision).body(&body)).await?;
+    let renderers = match reply.status {
+        _ if args.dry_run => return dry_run::show(context, reply, before.and_then(|before| before.settled)),
         StatusCode::CREATED => CREATED,
-        _ if before.is_some_and(|before| has_same_settings(&before, &response.body)) => UNCHANGED,
+        _ if before.is_some_and(|before| has_same_settings(&before, &reply.body)) => UNCHANGED,
         _ => CHANGED,
     };
-    context.old_show(&response.body, renderers)
+    context.show(&reply, renderers)
 }
 
 /// Returns whether the group's settings are unchanged.
-fn has_same_settings(before: &Value, after: &Value) -> bool {
-    let fields = ["selector", "priority", "configuration", "pace", "variables"];
-    fields.iter().all(|field| before.get(field) == after.get(field))
+fn has_same_settings(before: &Group, after: &Group) -> bool {
+    before.selector == after.selector
+        && before.priority == after.priority
+        && before.configuration == after.configuration
+        && before.pace == after.pace
+        && before.variables == after.variables
 }
 
-/// Builds the request body from the options that were given.
-fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
-    let mut body = Map::new();
-    let mut set = |field: &str, value: Option<Value>| {
-        body.extend(value.map(|value| (field.to_owned(), value)));
-    };
-    set("selector", args.selector.as_deref().map(Value::from));
-    set("priority", args.priority.map(Value::from));
-    let assign = args.assign.as_ref().map(|VersionName { name, version }| match version {
-        Some(version) => json!({"name": name, "version": version}),
-        None => json!({"name": name}),
-    });
-    set("configuration", assign.or(args.no_config.then_some(Value::Null)));
-    set(
-        "pace",
-        args.pace.map(|pace| {
-            Value::from(match pace {
-                Pace::SlowStart => "slow-start",
-                Pace::AllAtOnce => "all-at-once",
-            })
-        }),
-    );
-    if body.is_empty() && args.variables.is_empty() {
+/// Builds the request body from the options that were given, apart from the variables.
+fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
+    let configuration = args.assign.clone().map(|assign| Some(assign.into())).or(args.no_config.then_some(None));
+    let has_setting =
+        args.selector.is_some() || args.priority.is_some() || configuration.is_some() || args.pace.is_some();
+    if !has_setting && args.variables.is_empty() {
         return Err(ClientError::Usage(
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, --unset-var and --pace".to_owned(),
         ));
     }
-    body.extend(args.max_affected.map(|max| ("max_affected".to_owned(), Value::from(max))));
-    if args.allow_missing {
-        body.insert("allow_missing".to_owned(), Value::from(true));
-    }
-    Ok(Value::Object(body))
+    Ok(PutGroup {
+        selector: args.selector.clone(),
+        priority: args.priority,
+        configuration,
+        pace: args.pace.as_deref().map(Pace::from),
+        variables: None,
+        max_affected: args.max_affected,
+        allow_missing: args.allow_missing,
+    })
 }
 
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["NAME", "PRIORITY", "SELECTOR", "CONFIG", "AGENTS", "CONFIRMED", "TO CHANGE", "FAILED"];
-    if options.is_wide {
-        head.extend(["PACE", "SETTLED", "NEXT", "CHANGED", "BY"]);
-    }
-    let rows = items(response, "items").iter().map(|group| {
-        let mut row = vec![
-            cell(group, "/name"),
-            cell(group, "/priority"),
-            cell(group, "/selector"),
-            assigned_text(group),
-            connected_text(group),
-            cell(group, "/confirmed"),
-            cell(group, "/affected"),
-            cell(group, "/failed"),
-        ];
-        if options.is_wide {
-            row.extend([
-                cell(group, "/pace"),
-                version(group, "/settled"),
-                version(group, "/next"),
-                age(group, "/changed_at", options.now_ms),
-                cell(group, "/changed_by"),
-            ]);
-        }
-        row
-    });
-    let empty = "no groups: create one with `ampora groups put dev --selector env=dev --config \
-         CONFIGURATION`";
-    list_table(response, &head, rows.collect(), empty)
+fn list_text(list: &GroupList, options: &RenderOptions) -> String {
+    Table::new(&list.items, options)
+        .regions(list.incomplete.as_deref(), |group| group.region.as_ref())
+        .column("NAME", |group| &group.name)
+        .column("PRIORITY", |group| group.priority)
+        .column("SELECTOR", |group| &group.selector)
+        .column("CONFIG", assigned_text)
+        .column("AGENTS", connected_text)
+        .column("CONFIRMED", |group| group.confirmed)
+        .column("TO CHANGE", |group| group.affected)
+        .column("FAILED", |group| group.failed)
+        .wide("PACE", |group| &group.pace)
+        .wide("SETTLED", |group| optional(group.settled.as_ref()))
+        .wide("NEXT", |group| optional(group.next.as_ref()))
+        .wide("CHANGED", |group| age(&group.changed_at, options.now_ms))
+        .wide("BY", |group| &group.changed_by)
+        .render("no groups: create one with `ampora groups put dev --selector env=dev --config CONFIGURATION`")
 }
 
-fn details_text(group: &Value, options: &RenderOptions) -> String {
+fn details_text(group: &Group, options: &RenderOptions) -> String {
     let mut lines = vec![
-        ("group", cell(group, "/name")),
-        ("selector", cell(group, "/selector")),
-        ("priority", cell(group, "/priority")),
+        ("group", cell(&group.name)),
+        ("selector", cell(&group.selector)),
+        ("priority", cell(group.priority)),
         ("configuration", assigned_text(group)),
-        ("pace", cell(group, "/pace")),
+        ("pace", cell(&group.pace)),
         ("agents", progress_text(group)),
-        ("changed", format!("{} by {}", age(group, "/changed_at", options.now_ms), cell(group, "/changed_by"))),
     ];
-    if let Some(window) = group.get("window").filter(|value| !value.is_null()) {
-        let text = format!(
-            "{}, opened {}",
-            counted(number(window, "/agents"), "agent", "agents"),
-            age(window, "/opened_at", options.now_ms)
-        );
-        lines.insert(6, ("window", text));
+    if let Some(quarantine) = &group.quarantined {
+        let text = format!("{}@{}: {}", cell(&quarantine.name), quarantine.version, cell(&quarantine.reason));
+        lines.push(("quarantined", text));
     }
-    if let Some(quarantined) = group.get("quarantined").filter(|value| !value.is_null()) {
-        let text = format!("{}: {}", version(quarantined, ""), cell(quarantined, "/reason"));
-        lines.insert(6, ("quarantined", text));
+    if let Some(window) = &group.window {
+        let agents = counted(window.agents.into(), "agent", "agents");
+        lines.push(("window", format!("{agents}, opened {}", age(&window.opened_at, options.now_ms))));
     }
+    lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now_ms), cell(&group.changed_by))));
     lines.extend(variables::lines(group));
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
-    card(&lines) + &warnings_text(group)
+    card(&lines) + &warnings_text(group.warnings.iter().flatten())
 }
 
 /// Formats the version that is fully rolled out, and any version that is rolling out or quarantined.
-fn assigned_text(group: &Value) -> String {
-    if group.get("configuration").is_none_or(Value::is_null) {
-        return "nothing is assigned".to_owned();
-    }
-    if group.pointer("/next/version").is_none() {
-        return version(group, "/settled");
-    }
+fn assigned_text(group: &Group) -> String {
     let state = if is_quarantined(group) { "quarantined" } else { "rolling out" };
-    let next = version(group, "/next");
-    if group.get("settled").is_none_or(Value::is_null) {
-        return format!("{next}, {state}");
-    }
-    match version(group, "/settled") {
-        settled if settled == next => format!("{settled} (new variables {state})"),
-        settled => format!("{settled} ({next} {state})"),
+    match (group.settled.as_ref().map(cell), group.next.as_ref().map(cell)) {
+        (None, None) => "nothing is assigned".to_owned(),
+        (Some(settled), None) => settled,
+        (None, Some(next)) => format!("{next}, {state}"),
+        (Some(settled), Some(next)) if settled == next => format!("{settled} (new variables {state})"),
+        (Some(settled), Some(next)) => format!("{settled} ({next} {state})"),
     }
 }
 
 /// Returns whether the next version is quarantined.
-fn is_quarantined(group: &Value) -> bool {
-    let next = group.pointer("/next/hash");
-    let quarantined = group.pointer("/quarantined_hashes");
-    let mut quarantined = quarantined.and_then(Value::as_array).into_iter().flatten();
-    next.is_some() && quarantined.any(|hash| Some(hash) == next)
+fn is_quarantined(group: &Group) -> bool {
+    group.next.as_ref().is_some_and(|next| group.quarantined_hashes.contains(&next.hash))
+}
+
+/// Formats a number of agents with its noun.
+fn agents_text(count: usize) -> String {
+    counted(count as u64, "agent", "agents")
 }
 
 /// Formats the numbers of connected and offline members.
-fn connected_text(group: &Value) -> String {
-    let disconnected = number(group, "/disconnected");
-    let connected = number(group, "/matched").saturating_sub(disconnected);
+fn connected_text(group: &Group) -> String {
+    let disconnected = group.disconnected;
+    let connected = group.matched.saturating_sub(disconnected);
     match disconnected {
         0 => connected.to_string(),
         _ => format!("{connected} (+{disconnected} offline)"),
@@ -360,15 +297,15 @@ fn connected_text(group: &Value) -> String {
 }
 
 /// Suggests how to recover from a quarantine, or from failures that did not trigger one, as in a small group.
-fn recovery_hint(group: &Value) -> Option<String> {
-    let name = cell(group, "/name");
-    let can_revert = ["/next/version", "/previous/version"].iter().any(|pointer| group.pointer(pointer).is_some());
+fn recovery_hint(group: &Group) -> Option<String> {
+    let name = cell(&group.name);
+    let can_revert = group.next.is_some() || group.previous.is_some();
     if is_quarantined(group) {
         Some(format!(
             "assign a corrected version, abandon it with `ampora groups revert {name}`, or offer \
              it again with `ampora groups lift {name}`"
         ))
-    } else if can_revert && number(group, "/failed") > 0 {
+    } else if can_revert && group.failed > 0 {
         Some(format!("`ampora groups revert {name}` returns to the previous version"))
     } else {
         None
@@ -376,48 +313,46 @@ fn recovery_hint(group: &Value) -> Option<String> {
 }
 
 /// Formats the rollout progress of the members.
-fn progress_text(group: &Value) -> String {
+fn progress_text(group: &Group) -> String {
     let mut text = format!(
         "{}, {} confirmed, {} to change",
-        counted(number(group, "/matched").saturating_sub(number(group, "/disconnected")), "agent", "agents"),
-        number(group, "/confirmed"),
-        number(group, "/affected"),
+        agents_text(group.matched.saturating_sub(group.disconnected)),
+        group.confirmed,
+        group.affected,
     );
-    if let failed @ 1.. = number(group, "/failed") {
+    if let failed @ 1.. = group.failed {
         text.push_str(&format!(", {failed} failed"));
     }
-    if let disconnected @ 1.. = number(group, "/disconnected") {
+    if let disconnected @ 1.. = group.disconnected {
         text.push_str(&format!("; {disconnected} more are offline"));
     }
     text
 }
 
 /// Formats the node's warnings, one per line.
-fn warnings_text(group: &Value) -> String {
-    let warnings = items(group, "warnings").iter();
-    let lines = warnings.map(|warning| format!("warning: {}\n", cell(warning, "")));
-    lines.collect()
+fn warnings_text<'a>(warnings: impl IntoIterator<Item = &'a String>) -> String {
+    warnings.into_iter().map(|warning| format!("warning: {}\n", cell(warning))).collect()
 }
 
-fn put_text(group: &Value, verb: &str) -> String {
+fn put_text(group: &Group, verb: &str) -> String {
+    let follow = |id| format!("follow it with: ampora rollouts show {} --watch\n", cell(id));
     format!(
         "{} {verb}: {}\n\
          configuration  {}\n\
-         agents         {}\n{}{}{}",
-        cell(group, "/name"),
-        cell(group, "/selector"),
+         agents         {}\n{}{}",
+        cell(&group.name),
+        cell(&group.selector),
         assigned_text(group),
         progress_text(group),
-        text_at(group, "/rollout")
-            .map_or_else(String::new, |id| format!("follow it with: ampora rollouts show {id} --watch\n")),
-        empty_group_hint(group),
-        warnings_text(group)
+        group.rollout.as_ref().map_or_else(String::new, follow),
+        closing_lines(group)
     )
 }
 
-/// Formats the hint that explains why a group has no agents.
-fn empty_group_hint(response: &Value) -> String {
-    empty::reason(response).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
+/// Formats the lines that end the report of a change: the reason why the group is empty, and the warnings.
+fn closing_lines(group: &Group) -> String {
+    let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
+    hint.unwrap_or_default() + &warnings_text(group.warnings.iter().flatten())
 }
 
 #[cfg(test)]

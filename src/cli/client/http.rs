@@ -5,7 +5,7 @@ use ampora_base::net::trust;
 use ampora_rest::client::{self, CallError, ClientOptions, Reply};
 use ampora_rest::endpoint::{Call, Request};
 use ampora_rest::problem::Code;
-use http::Method;
+use ampora_rest::rollouts::START_ROLLOUT;
 use serde::de::DeserializeOwned;
 
 use super::connect::{ClientSettings, TokenLookup};
@@ -83,7 +83,8 @@ impl Client {
 
     fn in_region(&self, mut request: Request) -> Request {
         // The request that creates a rollout has its region in the body instead of the query.
-        let has_region_in_body = request.method == Method::POST && request.path == "/api/v1/rollouts";
+        let start = START_ROLLOUT.signature;
+        let has_region_in_body = request.method == start.method && request.path == start.path;
         if self.region.is_some() && !has_region_in_body {
             request.set("region", self.region.clone());
         }

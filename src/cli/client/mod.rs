@@ -36,7 +36,6 @@ mod error;
 mod groups;
 mod http;
 mod instruct;
-mod legacy;
 mod naming;
 mod output;
 mod problem;

@@ -6,17 +6,20 @@ mod start;
 
 use std::path::PathBuf;
 
-use clap::{Subcommand, ValueEnum};
-use http::Method;
-use serde_json::Value;
+use ampora_rest::endpoint::Endpoint;
+use ampora_rest::rollouts::{
+    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, Rollout,
+    RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
+};
+use clap::Subcommand;
 
-use super::CommandContext;
-use super::args::{LimitArgs, WatchArgs, parse_name};
+use super::args::{LimitArgs, WatchArgs, described, parse_name};
+use super::cells::{age, cell, optional};
 use super::groups::FileArgs;
-use super::legacy::Call;
 use super::output::Renderers;
-use super::regions::scope::list_table;
-use super::text::{RenderOptions, age, card, cell, items, number, table, text_at, version};
+use super::table::Table;
+use super::text::{RenderOptions, card};
+use super::{CommandContext, watch};
 use crate::CliError;
 
 /// The subcommands of `ampora rollouts`.
@@ -68,8 +71,8 @@ pub struct ListArgs {
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
     /// Only rollouts in this state
-    #[arg(long)]
-    state: Option<State>,
+    #[arg(long, value_parser = described(RolloutState::ALL.iter().map(|state| (state.as_str(), state.description()))))]
+    state: Option<String>,
     #[command(flatten)]
     limit: LimitArgs,
     #[command(flatten)]
@@ -96,206 +99,181 @@ pub struct IdArgs {
     file: FileArgs,
 }
 
-/// States of rollouts as REST names them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-#[value(rename_all = "snake_case")]
-pub(crate) enum State {
-    /// It has not started
-    Scheduled,
-    /// Agents are offered the version
-    Running,
-    /// Every agent has answered, and failures still count
-    Soaking,
-    /// It waits for its change window or an operator
-    Waiting,
-    /// An operator or a gate stopped further offers
-    Paused,
-    /// Agents are returning to the previous version
-    RollingBack,
-    /// The group runs the version
-    Succeeded,
-    /// The group runs the previous version
-    RolledBack,
-    /// It was withdrawn, or its group was deleted or unassigned
-    Cancelled,
-    /// A later rollout took its place
-    Replaced,
-}
+const LIST: Renderers<RolloutList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|rollout| rollout.id.clone()).collect() };
 
-const LIST: Renderers<serde_json::Value> = Renderers {
-    text: list_text,
-    names: |response| {
-        let items = items(response, "items").iter();
-        items.map(|item| cell(item, "/id")).collect()
-    },
-};
-
-const DETAILS: Renderers<serde_json::Value> =
-    Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
+const DETAILS: Renderers<Rollout> = Renderers { text: details_text, names: |rollout| vec![rollout.id.clone()] };
 
 pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> Result<(), CliError> {
     match command {
         RolloutsCommand::List(args) => {
-            let state = args.state.and_then(|state| state.to_possible_value());
-            let call = Call::get(&["rollouts"])
-                .with("group", args.group.as_ref())
-                .with("state", state.as_ref().map(|state| state.get_name()));
-            let fetch = async || {
-                let call = call.clone();
-                context.client.old_pages(call, "items", args.limit.limit).await
-            };
-            super::legacy::old_watch(context, args.watch, LIST, fetch).await
+            let query = RolloutListQuery { group: args.group, state: args.state, ..RolloutListQuery::default() };
+            let fetch = async || context.client.list(LIST_ROLLOUTS.call().query(&query), args.limit.limit).await;
+            watch::show(context, args.watch, LIST, fetch).await
         }
         RolloutsCommand::Start(args) => start::run(context, args).await,
         RolloutsCommand::Show(args) => show(context, &args.rollout.id.to_string(), args.watch).await,
-        RolloutsCommand::Advance(args) => post_action(context, args.id, "advance").await,
-        RolloutsCommand::Cancel(args) => post_action(context, args.id, "cancel").await,
-        RolloutsCommand::Pause(args) => post_action(context, args.id, "pause").await,
-        RolloutsCommand::Resume(args) => post_action(context, args.id, "resume").await,
-        RolloutsCommand::Rollback(args) => post_action(context, args.id, "rollback").await,
+        RolloutsCommand::Advance(args) => steer(context, args.id, ADVANCE_ROLLOUT).await,
+        RolloutsCommand::Cancel(args) => steer(context, args.id, CANCEL_ROLLOUT).await,
+        RolloutsCommand::Pause(args) => steer(context, args.id, PAUSE_ROLLOUT).await,
+        RolloutsCommand::Resume(args) => steer(context, args.id, RESUME_ROLLOUT).await,
+        RolloutsCommand::Rollback(args) => steer(context, args.id, ROLL_BACK_ROLLOUT).await,
     }
 }
 
 async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
-    let fetch = async || context.client.get(Call::get(&["rollouts", id])).await;
-    super::legacy::old_watch(context, watch, DETAILS, fetch).await
+    let fetch = async || context.client.call(SHOW_ROLLOUT.at([id])).await;
+    watch::show(context, watch, DETAILS, fetch).await
 }
 
-async fn post_action(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {
-    let id = id.to_string();
-    let call = Call::new(Method::POST, &["rollouts", &id, action]);
-    let response = context.client.old_call(call).await?.body;
-    context.old_show(&response, DETAILS)
+async fn steer<Q>(context: &CommandContext, id: u64, endpoint: Endpoint<1, Rollout, Q, ()>) -> Result<(), CliError> {
+    context.show(&context.client.call(endpoint.at([&id.to_string()])).await?, DETAILS)
 }
 
 /// Formats the state of a rollout, with spaces instead of underscores.
-fn state_text(rollout: &Value) -> String {
-    cell(rollout, "/state").replace('_', " ")
+fn state_text(rollout: &Rollout) -> String {
+    cell(&rollout.state).replace('_', " ")
 }
 
-fn confirmed_text(rollout: &Value) -> String {
-    let (confirmed, agents) = (number(rollout, "/counts/confirmed"), number(rollout, "/counts/agents"));
-    format!("{confirmed} of {agents}")
+fn confirmed_text(rollout: &Rollout) -> String {
+    format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents)
 }
 
-/// Counts the agents that reported a failure or stayed unhealthy.
-fn failed_count(rollout: &Value) -> u64 {
-    number(rollout, "/counts/failed") + number(rollout, "/counts/unhealthy")
+fn list_text(list: &RolloutList, options: &RenderOptions) -> String {
+    Table::new(&list.items, options)
+        .regions(list.incomplete.as_deref(), |rollout| rollout.region.as_ref())
+        .column("ID", |rollout| &rollout.id)
+        .column("GROUP", |rollout| &rollout.group)
+        .column("VERSION", |rollout| &rollout.to)
+        .column("STATE", state_text)
+        .column("CONFIRMED", confirmed_text)
+        .column("FAILED", |rollout| rollout.counts.failed.saturating_add(rollout.counts.unhealthy))
+        .column("STARTED", |rollout| age(&rollout.started_at, options.now_ms))
+        .wide("BY", |rollout| &rollout.started_by)
+        .wide("FROM", |rollout| optional(rollout.from.as_ref()))
+        .wide("PLAN", |rollout| &rollout.plan)
+        .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now_ms))))
+        .render("no rollouts: `ampora groups put GROUP --config NAME` starts one")
 }
 
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["ID", "GROUP", "VERSION", "STATE", "CONFIRMED", "FAILED", "STARTED"];
-    if options.is_wide {
-        head.extend(["BY", "FROM", "PLAN", "ENDED"]);
-    }
-    let rows = items(response, "items").iter().map(|item| {
-        let mut row = vec![
-            cell(item, "/id"),
-            cell(item, "/group"),
-            version(item, "/to"),
-            state_text(item),
-            confirmed_text(item),
-            failed_count(item).to_string(),
-            age(item, "/started_at", options.now_ms),
-        ];
-        if options.is_wide {
-            row.extend([
-                cell(item, "/started_by"),
-                version(item, "/from"),
-                cell(item, "/plan"),
-                age(item, "/ended_at", options.now_ms),
-            ]);
-        }
-        row
-    });
-    let empty = "no rollouts: `ampora groups put GROUP --config NAME` starts one";
-    list_table(response, &head, rows.collect(), empty)
-}
-
-fn details_text(rollout: &Value, options: &RenderOptions) -> String {
+fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     let mut lines = vec![
-        ("rollout", cell(rollout, "/id")),
-        ("group", cell(rollout, "/group")),
-        ("version", version(rollout, "/to")),
-        ("before", version(rollout, "/from")),
-        ("plan", cell(rollout, "/plan")),
+        ("rollout", cell(&rollout.id)),
+        ("group", cell(&rollout.group)),
+        ("version", cell(&rollout.to)),
+        ("before", optional(rollout.from.as_ref())),
+        ("plan", cell(&rollout.plan)),
         ("state", state_text(rollout)),
     ];
-    lines.extend(text_at(rollout, "/region").map(|region| ("cluster", region)));
-    lines.extend(text_at(rollout, "/reason").map(|reason| ("reason", reason)));
-    lines.extend(text_at(rollout, "/until").map(|until| ("until", until)));
+    lines.extend(rollout.region.as_ref().map(|region| ("cluster", cell(region))));
+    lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
+    lines.extend(rollout.until.as_ref().map(|until| ("until", cell(until))));
     lines.extend(stages::plan_lines(rollout));
-    let author = cell(rollout, "/started_by");
-    let started = age(rollout, "/started_at", options.now_ms);
-    lines.push(("started", format!("{started} by {author}")));
-    if text_at(rollout, "/ended_at").is_some() {
-        lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
-    }
+    lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now_ms), cell(&rollout.started_by))));
+    lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now_ms))));
     lines.push(("confirmed", format!("{} agents", confirmed_text(rollout))));
-    let problems = [("failed", "/counts/failed"), ("unhealthy", "/counts/unhealthy"), ("silent", "/counts/silent")];
-    let problems = problems.map(|(label, pointer)| (label, number(rollout, pointer)));
+    let counts = &rollout.counts;
+    let problems = [("failed", counts.failed), ("unhealthy", counts.unhealthy), ("silent", counts.silent)];
     let problems = problems.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(problems.map(|(label, count)| (label, count.to_string())));
-    let text = card(&lines) + &stages::progress_table(rollout);
-    let failures = items(rollout, "failures");
-    if failures.is_empty() {
-        return text;
-    }
-    let rows = failures
-        .iter()
-        .map(|failure| vec![cell(failure, "/agents"), cell(failure, "/examples/0"), cell(failure, "/message")]);
-    let head = ["AGENTS", "EXAMPLE", "MESSAGE"];
-    format!("{text}\n{}", table(&head, rows.collect(), ""))
+    let failures = Table::new(&rollout.failures, options)
+        .column("AGENTS", |failure| failure.agents)
+        .column("EXAMPLE", |failure| optional(failure.examples.first()))
+        .column("MESSAGE", |failure| &failure.message);
+    card(&lines) + &stages::progress_table(rollout, options) + &failures.render_as_section()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use ampora_rest::groups::GroupVersion;
+    use ampora_rest::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
+    use ampora_rest::rollouts::{
+        GateValue, RolloutCounts, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState,
+    };
+    use insta::assert_snapshot;
+    use uuid::Uuid;
 
     use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
 
-    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
-
-    fn rollout() -> Value {
-        json!({
-            "id": "42", "group": "prod", "state": "rolling_back", "plan": "slow-start",
-            "from": {"name": "edge", "version": 1}, "to": {"name": "edge", "version": 2},
-            "reason": "3 agents failed", "until": null, "started_by": "ada", "ended_at": null,
-            "started_at": "1970-01-01T00:00:00.000Z",
-            "counts": {"agents": 10, "confirmed": 6, "failed": 2, "unhealthy": 1, "silent": 0},
-            "failures": [{"agents": 2, "examples": ["u1", "u2"], "message": "no such exporter"}],
-        })
+    fn rollout() -> Rollout {
+        let version = |version| GroupVersion { hash: String::new(), name: "edge".into(), version };
+        let examples = [1, 2].map(Uuid::from_u128).into();
+        Rollout {
+            applied_index: None,
+            counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, unhealthy: 1 },
+            ended_at: None,
+            failures: vec![RolloutFailure { agents: 2, examples, message: "no such exporter".to_owned() }],
+            from: Some(version(1)),
+            group: "prod".into(),
+            id: "42".to_owned(),
+            plan: RolloutPlan::SlowStart,
+            reason: Some("3 agents failed".to_owned()),
+            stages: Vec::new(),
+            stage: None,
+            gates: None,
+            on_gate: None,
+            gate: None,
+            window: None,
+            start_at: None,
+            started_at: A_MINUTE_AGO.to_owned(),
+            started_by: "ada".into(),
+            state: RolloutState::RollingBack,
+            to: version(2),
+            until: None,
+            region: None,
+        }
     }
 
     #[test]
     fn details_include_the_errors_of_failed_agents() {
-        assert_eq!(
-            details_text(&rollout(), &OPTIONS),
-            "rollout    42\n\
-             group      prod\n\
-             version    edge@2\n\
-             before     edge@1\n\
-             plan       slow-start\n\
-             state      rolling back\n\
-             reason     3 agents failed\n\
-             started    60s ago by ada\n\
-             confirmed  6 of 10 agents\n\
-             failed     2\n\
-             unhealthy  1\n\
-             \n\
-             AGENTS  EXAMPLE  MESSAGE\n\
-             2       u1       no such exporter\n"
-        );
+        assert_snapshot!(rendered(DETAILS, &rollout()));
+    }
+
+    #[test]
+    fn details_include_the_window_the_gates_and_the_stages() {
+        let pending = RolloutStage {
+            advance: StageAdvance::Auto,
+            name: None,
+            percent: Some(100),
+            selector: None,
+            soak_seconds: 0,
+            state: StageState::Pending,
+            opened_at: None,
+            closed_at: None,
+            until: None,
+            agents: 0,
+            confirmed: 0,
+            failed: 0,
+            unhealthy: 0,
+            silent: 0,
+            gates: None,
+        };
+        let gate = |count| GateValue { count, limit: 3 };
+        let running = RolloutStage {
+            name: Some("canary".into()),
+            selector: Some("ring=0".into()),
+            state: StageState::Running,
+            agents: 10,
+            confirmed: 6,
+            gates: Some(StageGates { disconnected: gate(0), failed: gate(2), unhealthy: gate(1) }),
+            ..pending.clone()
+        };
+        let window = RolloutWindow {
+            days: vec![Weekday::Mon, Weekday::Sat],
+            from: "22:00".to_owned(),
+            time_zone: "Europe/Berlin".into(),
+            to: "04:00".to_owned(),
+        };
+        let staged =
+            Rollout { stages: vec![running, pending], on_gate: Some(OnGate::Pause), window: Some(window), ..rollout() };
+        assert_snapshot!(rendered(DETAILS, &staged));
     }
 
     #[test]
     fn list_has_one_line_per_rollout() {
-        let text = list_text(&json!({"items": [rollout()]}), &OPTIONS);
-        assert_eq!(
-            text,
-            "ID  GROUP  VERSION  STATE         CONFIRMED  FAILED  STARTED\n\
-             42  prod   edge@2   rolling back  6 of 10    3       60s ago\n"
-        );
-        assert!(list_text(&json!({"items": []}), &OPTIONS).contains("ampora groups put"));
+        let list = |items| rendered(LIST, &RolloutList { applied_index: 1, r#continue: None, items, incomplete: None });
+        assert_snapshot!(list(vec![rollout()]));
+        assert!(list(Vec::new()).contains("ampora groups put"));
     }
 }

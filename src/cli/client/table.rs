@@ -51,6 +51,11 @@ impl<'a, T> Table<'a, T> {
         if self.is_wide { self.column(heading, value) } else { self }
     }
 
+    /// Formats the table after a blank line, or returns an empty string if it has no rows.
+    pub(super) fn render_as_section(self) -> String {
+        if self.rows.is_empty() { String::new() } else { format!("\n{}", self.render("")) }
+    }
+
     /// Formats the table, or `empty_text` if it has no rows. Lines are not wrapped, so that UIDs can be copied.
     pub(super) fn render(self, empty_text: &str) -> String {
         match self.incomplete {

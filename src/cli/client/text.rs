@@ -1,17 +1,9 @@
-//! Formats JSON values as tables, ages and cards. A card is a list of aligned name-value lines.
-//!
-//! Missing and null fields become a dash, so that responses of older and newer nodes can still be shown.
+//! Escapes untrusted text, and lays out tables and cards. A card is a list of aligned name-value lines.
 
 use std::borrow::Cow;
 
-use ampora_base::timestamp::parse_rfc3339;
 use comfy_table::{Table, presets};
 use serde_json::Value;
-
-/// The placeholder for a missing value.
-const MISSING: &str = "-";
-/// Length of an abbreviated hash.
-const HASH_CHARS: usize = 12;
 
 /// Options for rendering text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,79 +57,6 @@ pub(super) fn escape_json(value: &Value) -> String {
 /// Returns whether `c` is a control character, a bidirectional override or a line separator.
 fn is_terminal_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
-}
-
-/// Returns the escaped text of the scalar at a JSON pointer, or `None` if it is missing, empty or not a scalar.
-pub(super) fn text_at(value: &Value, pointer: &str) -> Option<String> {
-    match value.pointer(pointer)? {
-        Value::String(text) if text.is_empty() => None,
-        Value::String(text) => Some(escape(text).into_owned()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some((if *flag { "yes" } else { "no" }).to_owned()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
-}
-
-/// Formats a warning with its location.
-pub(super) fn warning(warning: &Value) -> String {
-    let location = [("/file", ""), ("/line", "line "), ("/column", "column ")];
-    let location =
-        location.iter().filter_map(|(pointer, name)| text_at(warning, pointer).map(|value| format!("{name}{value}")));
-    let location = location.collect::<Vec<_>>().join(", ");
-    let message = cell(warning, "/message");
-    if location.is_empty() {
-        return format!("warning: {message}");
-    }
-    format!("warning: {location}: {message}")
-}
-
-/// Returns the text at a JSON pointer, or a dash.
-pub(super) fn cell(value: &Value, pointer: &str) -> String {
-    text_at(value, pointer).unwrap_or_else(|| MISSING.to_owned())
-}
-
-/// Returns the number at a JSON pointer, or 0.
-pub(super) fn number(value: &Value, pointer: &str) -> u64 {
-    value.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
-}
-
-/// Returns the items of the array in `field`, or an empty slice.
-pub(super) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
-/// Returns the abbreviated hash at a JSON pointer, or a dash.
-pub(super) fn short_hash(value: &Value, pointer: &str) -> String {
-    cell(value, pointer).chars().take(HASH_CHARS).collect()
-}
-
-/// Formats the object at a JSON pointer as `NAME@V`, or returns a dash if it lacks `name` or `version`.
-pub(super) fn version(value: &Value, pointer: &str) -> String {
-    value
-        .pointer(pointer)
-        .and_then(|version| {
-            let number = text_at(version, "/version")?;
-            Some(format!("{}@{number}", text_at(version, "/name")?))
-        })
-        .unwrap_or_else(|| MISSING.to_owned())
-}
-
-/// Formats the age of a timestamp, or a dash. A future time is shown as "now".
-pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
-    let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
-        return MISSING.to_owned();
-    };
-    let Some(age_ms) = parse_rfc3339(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
-        return escape(text).into_owned();
-    };
-    let seconds = age_ms / 1000;
-    match seconds {
-        0 => "now".to_owned(),
-        1..=119 => format!("{seconds}s ago"),
-        120..=7_199 => format!("{}m ago", seconds / 60),
-        7_200..=172_799 => format!("{}h ago", seconds / 3600),
-        _ => format!("{}d ago", seconds / 86_400),
-    }
 }
 
 /// Truncates text to `chars_max` characters, ending with an ellipsis.
@@ -209,30 +128,6 @@ mod tests {
         let expected = "{\n  \"a\\u009b\": \"\\u001b[2J\\u0085\\u007f\\u202eé\\n\"\n}";
         assert_eq!(text, expected);
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);
-    }
-
-    #[test]
-    fn absent_null_and_empty_values_become_a_dash() {
-        let value = json!({"a": null, "b": "", "c": {"d": 3}, "e": true});
-        for pointer in ["/a", "/b", "/c", "/x", "/c/x"] {
-            assert_eq!(cell(&value, pointer), "-", "{pointer}");
-        }
-        assert_eq!(cell(&value, "/c/d"), "3");
-        assert_eq!(cell(&value, "/e"), "yes");
-    }
-
-    #[test]
-    fn ages_have_one_unit() {
-        let at = json!({"at": "1970-01-01T00:00:10.000Z", "odd": "soon"});
-        let age_after = |seconds: u64| age(&at, "/at", (10 + seconds) * 1000);
-        assert_eq!(age_after(0), "now");
-        assert_eq!(age_after(119), "119s ago");
-        assert_eq!(age_after(120), "2m ago");
-        assert_eq!(age_after(7_200), "2h ago");
-        assert_eq!(age_after(172_800), "2d ago");
-        assert_eq!(age(&at, "/at", 0), "now");
-        assert_eq!(age(&at, "/odd", 0), "soon");
-        assert_eq!(age(&at, "/none", 0), "-");
     }
 
     #[test]

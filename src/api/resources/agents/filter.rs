@@ -6,7 +6,6 @@ use ampora_changes::names::parse_selector;
 use ampora_live::query::AgentFilter;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
-use ampora_raft::selector::Selector;
 use ampora_view::redact;
 
 use crate::http::extract::invalid_parameter;

@@ -94,7 +94,13 @@ pub(crate) fn member_ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
 }
 
 /// Builds the API representation of the node `id`, which owns `sessions` agent sessions.
-fn describe_node(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId, sessions: usize) -> ClusterNode {
+pub(crate) fn describe_node(
+    view: &View,
+    status: &RaftStatus,
+    progress: &Progress,
+    id: NodeId,
+    sessions: usize,
+) -> ClusterNode {
     let record = view.fleet.node(id);
     let peer = view.fleet.peer(id);
     let node_text =

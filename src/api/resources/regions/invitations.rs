@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_changes::names::parse_group_selector;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Invitation};
 use ampora_regions::wire::{grant_name, named_grant};
@@ -21,7 +22,6 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route};
-use crate::resources::agents::filter::parse_group_selector;
 use crate::resources::cluster::join::{generate_token, token_ttl_ms};
 
 pub(super) fn routes() -> Vec<Route> {

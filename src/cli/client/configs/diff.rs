@@ -1,13 +1,13 @@
 //! `ampora configs diff`: a unified diff of two versions.
 
-use serde_json::Value;
+use ampora_rest::configurations::{DIFF_VERSIONS, DiffOmission, DiffQuery, FileChange, FileDiff, VersionDiff};
 
 use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::parse_name;
-use crate::client::legacy::Call;
+use crate::client::cells::{cell, optional, unless_empty};
 use crate::client::output::Renderers;
-use crate::client::text::{cell, escape_lines, items, text_at};
+use crate::client::text::escape_lines;
 
 /// Arguments of `configs diff`.
 #[derive(Debug, clap::Args)]
@@ -33,54 +33,41 @@ fn parse_version(text: &str) -> Result<String, String> {
     Err("expected a version number of 1 or more, or `newest`".to_owned())
 }
 
-const DIFF: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| diff_text(response),
-    names: |response| {
-        let changed = items(response, "files").iter().filter(|file| !is_unchanged(file));
-        changed.map(|file| cell(file, "/name")).collect()
-    },
+const DIFF: Renderers<VersionDiff> = Renderers {
+    text: |diff, _| changed_files(diff).map(file_text).collect(),
+    names: |diff| changed_files(diff).map(|file| cell(&file.name)).collect(),
 };
 
-fn is_unchanged(file: &Value) -> bool {
-    file.get("change").and_then(Value::as_str) == Some("same")
+fn changed_files(diff: &VersionDiff) -> impl Iterator<Item = &FileDiff> {
+    diff.files.iter().filter(|file| file.change != FileChange::Same)
 }
 
 /// Fetches and prints the diff.
 pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), CliError> {
-    let call = Call::get(&["configurations", &args.name, "diff"])
-        .with("from", Some(args.from))
-        .with("to", Some(args.to))
-        .with("raw", args.raw.then_some("true"));
-    let response = context.client.get(call).await?;
-    context.old_show(&response, DIFF)
-}
-
-/// Concatenates the diffs of all changed files.
-fn diff_text(response: &Value) -> String {
-    let files = items(response, "files").iter().filter(|file| !is_unchanged(file));
-    files.map(file_text).collect()
+    let query = DiffQuery { from: Some(args.from), to: Some(args.to), raw: args.raw.then_some(true) };
+    context.show(&context.client.call(DIFF_VERSIONS.at([&args.name]).query(&query)).await?, DIFF)
 }
 
 /// Formats the diff of one file, or a line that explains why there is no diff.
-fn file_text(file: &Value) -> String {
+fn file_text(file: &FileDiff) -> String {
     let title = || {
-        let name = text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
-        format!("{name} {}", cell(file, "/change"))
+        let name = unless_empty(&file.name).map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+        format!("{name} {}", cell(&file.change))
     };
-    if let Some(reason_code) = text_at(file, "/omitted") {
-        let reason = match reason_code.as_str() {
-            "not_text" => "it is not text",
-            _ => "the difference is too large to be shown",
+    if let Some(omission) = &file.omitted {
+        let reason = match omission {
+            DiffOmission::NotText => "it is not text",
+            DiffOmission::TooLarge | DiffOmission::Other(_) => "the difference is too large to be shown",
         };
         return format!("# {}: {reason}\n", title());
     }
-    match file.get("diff").and_then(Value::as_str) {
+    match file.diff.as_deref() {
         // Only the content type differs, or an empty file was added or removed.
         None | Some("") => format!(
             "# {}: content type {} before, {} after\n",
             title(),
-            cell(file, "/from_content_type"),
-            cell(file, "/to_content_type")
+            optional(file.from_content_type.as_ref()),
+            optional(file.to_content_type.as_ref())
         ),
         Some(diff) => escape_lines(diff),
     }
@@ -88,26 +75,29 @@ fn file_text(file: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::client::testing::rendered;
 
     #[test]
     fn diffs_are_concatenated_and_omissions_explained() {
-        let response = json!({"files": [
-            {"name": "", "change": "changed", "diff": "--- a\n+++ b\n@@ -1 +1 @@\n-\u{1b}x\n+y\n", "omitted": null},
-            {"name": "b", "change": "same", "diff": "", "omitted": null},
-            {"name": "c", "change": "added", "diff": null, "omitted": "not_text"},
-            {"name": "d", "change": "changed", "diff": "", "omitted": null,
-                "from_content_type": "text/yaml", "to_content_type": ""},
-        ]});
-        assert_eq!(
-            diff_text(&response),
-            "--- a\n+++ b\n@@ -1 +1 @@\n-\\u{1b}x\n+y\n\
-             # file c added: it is not text\n\
-             # file d changed: content type text/yaml before, - after\n"
-        );
-        assert_eq!(diff_text(&json!({"files": []})), "");
+        let file = |name: &str, change, diff: Option<&str>| FileDiff {
+            change,
+            diff: diff.map(Into::into),
+            from_content_type: Some("text/yaml".into()),
+            name: name.into(),
+            omitted: diff.is_none().then_some(DiffOmission::NotText),
+            only_secrets: false,
+            to_content_type: Some(String::new()),
+        };
+        let files = vec![
+            file("", FileChange::Changed, Some("--- a\n+++ b\n@@ -1 +1 @@\n-\u{1b}x\n+y\n")),
+            file("b", FileChange::Same, Some("")),
+            file("c", FileChange::Added, None),
+            file("d", FileChange::Changed, Some("")),
+        ];
+        let text = |files| rendered(DIFF, &VersionDiff { files, from: 1, name: "edge".into(), redacted: true, to: 2 });
+        insta::assert_snapshot!(text(files));
+        assert_eq!(text(Vec::new()), "--- name\n");
     }
 
     #[test]

@@ -3,30 +3,37 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use ampora_rest::configurations::{NewFile, NewVersion};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::{Value, json};
 
 use crate::client::error::ClientError;
-use crate::client::legacy::Body;
 
 /// Maximum number of bytes read from a file. This is more than the node accepts, so a file that is only slightly too
 /// large gets the node's error message.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
+/// The body of a request that creates a version.
+#[derive(Debug)]
+pub(super) enum Content {
+    /// The unmodified bytes of one unnamed YAML file.
+    Yaml(Bytes),
+    Files(NewVersion),
+}
+
 /// Builds the request body that creates a version from `files`.
-pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, ClientError> {
+pub(super) fn content(files: &[PathBuf], file_name: Option<&str>) -> Result<Content, ClientError> {
     let usage_error = |text: &str| Err(ClientError::Usage(text.to_owned()));
     let entries = match (files, file_name) {
         ([file], None) => {
             let bytes = read(file)?;
             if content_type("", file, &bytes) == "text/yaml" {
-                return Ok(Body::Yaml(Bytes::from(bytes)));
+                return Ok(Content::Yaml(Bytes::from(bytes)));
             }
-            vec![file_json("", file, &bytes)]
+            vec![new_file("", file, &bytes)]
         }
-        ([file], Some(name)) => vec![file_json(name, file, &read(file)?)],
+        ([file], Some(name)) => vec![new_file(name, file, &read(file)?)],
         (_, Some(_)) => return usage_error("--as names one file; several keep their own names"),
         (files, None) => {
             let mut entries = Vec::new();
@@ -35,24 +42,19 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
                 let Some(name) = name.filter(|name| *name != "-") else {
                     return usage_error("several files need names: put standard input alone, with --as");
                 };
-                entries.push(file_json(name, file, &read(file)?));
+                entries.push(new_file(name, file, &read(file)?));
             }
             entries
         }
     };
-    Ok(Body::Json(json!({ "files": entries })))
+    Ok(Content::Files(NewVersion { files: entries, ..NewVersion::default() }))
 }
 
 /// Describes a file as the REST API expects it. Content that is not UTF-8 is encoded as base64.
-pub(in crate::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
-    let content_type = content_type(name, path, bytes);
-    match std::str::from_utf8(bytes) {
-        Ok(text) => json!({"name": name, "content_type": content_type, "body": text}),
-        Err(_) => {
-            let encoded = STANDARD.encode(bytes);
-            json!({"name": name, "content_type": content_type, "body_base64": encoded})
-        }
-    }
+pub(in crate::client) fn new_file(name: &str, path: &Path, bytes: &[u8]) -> NewFile {
+    let body = std::str::from_utf8(bytes).ok().map(str::to_owned);
+    let body_base64 = body.is_none().then(|| STANDARD.encode(bytes));
+    NewFile { name: name.to_owned(), content_type: Some(content_type(name, path, bytes).to_owned()), body, body_base64 }
 }
 
 /// Derives the content type from the extension of `name`, or from that of `path` if `name` has no extension.
@@ -83,6 +85,8 @@ pub(in crate::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -103,12 +107,12 @@ mod tests {
         let (yaml, json_file) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
         let uploaded_files = |files: &[&PathBuf], name| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
-            match body(&files, name) {
-                Ok(Body::Json(request)) => request["files"].clone(),
+            match content(&files, name) {
+                Ok(Content::Files(version)) => json!(version.files),
                 other => panic!("{other:?}"),
             }
         };
-        assert!(matches!(body(std::slice::from_ref(&yaml), None), Ok(Body::Yaml(bytes)) if bytes == "a: 1"));
+        assert!(matches!(content(std::slice::from_ref(&yaml), None), Ok(Content::Yaml(bytes)) if bytes == "a: 1"));
         let json = "application/json";
         assert_eq!(uploaded_files(&[&json_file], None), json!([{"name": "", "content_type": json, "body": "{}"}]));
         assert_eq!(
@@ -129,7 +133,7 @@ mod tests {
         );
         let both = [yaml, PathBuf::from("-")];
         for name in [None, Some("x")] {
-            assert!(matches!(body(&both, name), Err(ClientError::Usage(_))));
+            assert!(matches!(content(&both, name), Err(ClientError::Usage(_))));
         }
     }
 }

@@ -6,15 +6,16 @@
 use std::io;
 use std::time::Duration;
 
+use ampora_rest::agents::{Agent, AgentListQuery, ConfigStatus};
+use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
+use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
+use ampora_rest::rollouts::START_ROLLOUT;
 use ampora_simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
-use http::Method;
-use serde_json::{Value, json};
 
 use crate::CliError;
 use crate::client::http::Client;
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
-use crate::client::text::items;
+use crate::client::naming::list_agents;
 
 const COLLECTOR_YAML: &str = include_str!("collector.yaml");
 
@@ -47,9 +48,9 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     let agents = start_agents(endpoint).await.map_err(CliError::Simulate)?;
     wait_for_agents(client, |_| true).await?;
     for group in GROUPS {
-        assign(client, group, "all-at-once").await?;
+        assign(client, group, Pace::AllAtOnce).await?;
     }
-    wait_for_agents(client, |agent| agent["config"]["status"] == "applied").await?;
+    wait_for_agents(client, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
     // A second version for each of the first two groups, as (comment, text to replace, replacement).
     let changes = [
         ("Scrape hosts every 15 s", "30s", format!("15s # {BAD_MARKER}: agents in ap-south never confirm this")),
@@ -61,24 +62,27 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     }
     let [prod_nodes, prod_gateways, _] = GROUPS;
     start_staged_rollout(client, prod_nodes).await?;
-    assign(client, prod_gateways, "slow-start").await?;
+    assign(client, prod_gateways, Pace::SlowStart).await?;
     Ok(agents)
 }
 
 /// Starts a rollout that stays in its second stage until an operator advances it.
 async fn start_staged_rollout(client: &Client, (group, _, configuration): (&str, &str, &str)) -> Result<(), CliError> {
-    let body = json!({
-        "group": group,
-        "configuration": {"name": configuration},
-        "replaces": client.get(Call::get(&["groups", group])).await?["rollout"],
-        "stages": [
-            {"name": "canary", "selector": "host.name =~ prod-node-eu-west-*1"},
-            {"name": "half", "percent": 50, "soak_seconds": 600, "advance": "manual"},
-            {"name": "everywhere", "percent": 100},
-        ],
-    });
-    client.old_call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body))).await?;
+    let stage = |name: &str| NewStage { name: Some(name.into()), ..NewStage::default() };
+    let stages = vec![
+        NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
+        NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
+        NewStage { percent: Some(100), ..stage("everywhere") },
+    ];
+    let replaces = client.call(SHOW_GROUP.at([group])).await?.body.rollout;
+    let request =
+        NewRollout { stages: Some(stages), replaces, ..NewRollout::new(group.to_owned(), newest(configuration)) };
+    client.call(START_ROLLOUT.call().body(&request)).await?;
     Ok(())
+}
+
+fn newest(configuration: &str) -> Assignment {
+    Assignment { name: configuration.to_owned(), version: None }
 }
 
 async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
@@ -105,8 +109,8 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
 }
 
 async fn create_version(client: &Client, name: &str, comment: &str, yaml: String) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["configurations", name, "versions"]).with("comment", Some(comment));
-    client.old_call(call.body(Body::Yaml(yaml.into()))).await?;
+    let query = UploadQuery { allow_empty: None, comment: Some(comment.to_owned()) };
+    client.call(CREATE_VERSION.at([name]).query(&query).raw_body("text/yaml", yaml.into())).await?;
     Ok(())
 }
 
@@ -114,19 +118,24 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
 async fn assign(
     client: &Client,
     (name, selector, configuration): (&str, &str, &str),
-    pace: &str,
+    pace: Pace,
 ) -> Result<(), CliError> {
-    let body = json!({"selector": selector, "configuration": {"name": configuration}, "pace": pace});
-    client.old_call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body))).await?;
+    let request = PutGroup {
+        selector: Some(selector.to_owned()),
+        configuration: Some(Some(newest(configuration))),
+        pace: Some(pace),
+        ..PutGroup::default()
+    };
+    client.call(PUT_GROUP.at([name]).body(&request)).await?;
     Ok(())
 }
 
 /// Waits until all agents are listed and meet a condition.
-async fn wait_for_agents(client: &Client, is_ready: fn(&Value) -> bool) -> Result<(), CliError> {
+async fn wait_for_agents(client: &Client, is_ready: fn(&Agent) -> bool) -> Result<(), CliError> {
     let total: usize = AGENT_SETS.iter().map(|(.., agents, _)| agents).sum();
     for _ in 0..POLLS_MAX {
-        let list = client.old_pages(Call::get(&["agents"]), "items", None).await?;
-        if items(&list, "items").iter().filter(|agent| is_ready(agent)).count() >= total {
+        let list = client.list(list_agents(&AgentListQuery::default()), None).await?.body;
+        if list.items.iter().filter(|agent| is_ready(agent)).count() >= total {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

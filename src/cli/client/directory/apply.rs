@@ -5,21 +5,22 @@
 use std::path::PathBuf;
 
 use ampora_proto::config::BODY_BYTES_MAX;
+use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind};
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::configurations::NewVersion;
 use ampora_rest::problem::ProblemDetail;
-use http::Method;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::group_file::{self, GroupFile};
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
 use super::{error_at, invalid};
 use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
+use crate::client::cells::cell;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{cell, counted, escape, items, number};
+use crate::client::text::{counted, escape};
 use crate::{CliError, print};
 
 /// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
@@ -40,7 +41,7 @@ pub struct ApplyArgs {
     prune: bool,
     /// Fail if more agents than this would change, in all groups together
     #[arg(long, value_name = "N")]
-    max_affected: Option<u32>,
+    max_affected: Option<usize>,
     /// Comment on new versions, such as the commit
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
@@ -55,64 +56,61 @@ pub struct ApplyArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: Renderers<serde_json::Value> = Renderers {
-    text: |result, _| match items(result, "changes").len() {
+const RESULT: Renderers<ApplyResult> = Renderers {
+    text: |result, _| match result.changes.len() {
         0 => String::new(),
-        _ if result["dry_run"] == true => "dry run: nothing was changed\n".to_owned(),
+        _ if result.dry_run => "dry run: nothing was changed\n".to_owned(),
         count => format!("applied {}\n", counted(count as u64, "change", "changes")),
     },
-    names: |result| {
-        let changes = items(result, "changes").iter();
-        changes.map(|change| format!("{}/{}", cell(change, "/kind"), cell(change, "/name"))).collect()
-    },
+    names: |result| result.changes.iter().map(|change| format!("{}/{}", change.kind, change.name)).collect(),
 };
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
     let mut body = request_body(&layout, &args)?;
-    let call = Call::new(Method::POST, &["apply"]);
     // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
-    let dry_run_call = call.clone().with("dry_run", Some(true)).body(Body::Json(body.clone()));
-    let mut plan = context.client.old_call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?.body;
+    let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), max_affected: None }).body(&body);
+    let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?;
     if context.output.is_human_readable() {
-        print(&plan_text(&plan, &layout))?;
+        print(&plan_text(&plan.body, &layout))?;
     }
-    let affected = number(&plan, "/affected");
-    if let Some(max) = args.max_affected.filter(|max| affected > u64::from(*max)) {
+    let affected = plan.body.affected;
+    if let Some(max) = args.max_affected.filter(|max| affected > *max) {
         return Err(CliError::Failed(format!(
             "nothing was changed: {} would change, and --max-affected allows {max}\ncode: too_many_affected",
-            counted(affected, "agent", "agents")
+            counted(affected as u64, "agent", "agents")
         )));
     }
-    let changes = items(&plan, "changes");
+    let changes = &plan.body.changes;
     let groups_dir = args.directory.join(GROUPS);
     // Without this folder, the only possible change to a group is its deletion by `--prune`.
-    if !groups_dir.is_dir() && changes.iter().any(|change| change["kind"] == "group") {
+    if !groups_dir.is_dir() && changes.iter().any(|change| change.kind == PlannedKind::Group) {
         let message = "the folder is missing: to delete all groups, create it empty";
         return Err(invalid(&groups_dir, message).into());
     }
     if args.dry_run || changes.is_empty() {
-        plan["dry_run"] = args.dry_run.into();
-        return context.old_show(&plan, RESULT);
+        plan.body.dry_run = args.dry_run;
+        plan.json["dry_run"] = args.dry_run.into();
+        return context.show(&plan, RESULT);
     }
     // With these ids, the node rejects the request if it needs any change that was not in the plan.
-    body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
-    let call = call.with("max_affected", args.max_affected).body(Body::Json(body));
+    body.planned = Some(changes.iter().map(|change| change.id.clone()).collect());
+    let call = APPLY.call().query(&ChangeQuery { dry_run: None, max_affected: args.max_affected }).body(&body);
     // If the request fails, part of the plan may still have been applied, for example by an earlier attempt.
     let response = context
         .client
-        .old_call(call)
+        .call(call)
         .await
         .inspect_err(|_| print_note("the plan was not completed: --dry-run shows what remains"))?;
-    context.old_show(&response.body, RESULT)
+    context.show(&response, RESULT)
 }
 
-fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError> {
+fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, ClientError> {
     if layout.files().next().is_none() {
         let message = format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/");
         return Err(invalid(&args.directory, message));
     }
-    let (mut configurations, mut groups) = (Map::new(), Map::new());
+    let mut request = ApplyRequest { prune: args.prune, allow_errors: args.allow_errors, ..ApplyRequest::default() };
     let mut request_bytes = 0;
     for (name, paths) in &layout.configurations {
         let (mut files, mut version_bytes) = (Vec::new(), 0);
@@ -122,25 +120,20 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
             if version_bytes > BODY_BYTES_MAX {
                 return Err(invalid(&paths.path, format!("a version must not exceed {BODY_BYTES_MAX} bytes")));
             }
-            files.push(upload::file_json(file_name, path, &bytes));
+            files.push(upload::new_file(file_name, path, &bytes));
         }
-        let comment = args.comment.as_deref().unwrap_or_default();
-        let version = json!({"files": files, "comment": comment, "allow_empty": args.allow_empty});
-        request_bytes += version.to_string().len();
+        let comment = args.comment.clone().unwrap_or_default();
+        let version = NewVersion { files, comment, allow_empty: args.allow_empty };
+        request_bytes += json!(version).to_string().len();
         if request_bytes > REQUEST_BYTES_MAX {
             return Err(invalid(&args.directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));
         }
-        configurations.insert(name.clone(), version);
+        request.configurations.insert(name.clone(), version);
     }
     for (name, path) in &layout.groups {
-        groups.insert(name.clone(), json!(GroupFile::read(path)?));
+        request.groups.insert(name.clone(), GroupFile::read(path)?.into_request());
     }
-    Ok(json!({
-        "configurations": configurations,
-        "groups": groups,
-        "prune": args.prune,
-        "allow_errors": args.allow_errors,
-    }))
+    Ok(request)
 }
 
 /// Rewrites an error so that it points to the source files instead of the request body.
@@ -183,37 +176,37 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     Some(error_at(path, position, &error.detail))
 }
 
-fn plan_text(plan: &Value, layout: &Layout) -> String {
-    let changes = items(plan, "changes");
+fn plan_text(plan: &ApplyResult, layout: &Layout) -> String {
+    let changes = &plan.changes;
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
-    lines.extend(items(plan, "warnings").iter().map(|warning| format!("warning: {}", cell(warning, ""))));
-    let unchanged = number(plan, "/unchanged");
+    lines.extend(plan.warnings.iter().map(|warning| format!("warning: {}", cell(warning))));
+    let unchanged = plan.unchanged;
     lines.push(match changes.len() {
         0 => format!("nothing to change: {unchanged} unchanged"),
         count => format!(
             "plan: {}, {unchanged} unchanged; another configuration for {}",
             counted(count as u64, "change", "changes"),
-            counted(number(plan, "/affected"), "agent", "agents"),
+            counted(plan.affected as u64, "agent", "agents"),
         ),
     });
-    if let offline @ 1.. = number(plan, "/disconnected") {
+    if let offline @ 1.. = plan.disconnected {
         lines.push(format!("{offline} more are offline and change when they return"));
     }
     lines.join("\n") + "\n"
 }
 
 /// Formats one change of the plan, followed by its details and the problems that the node found in its files.
-fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
-    let [action, kind, name] = ["/action", "/kind", "/name"].map(|field| cell(change, field));
-    let mut lines = vec![match number(change, "/affected") {
+fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
+    let [action, kind, name] = [change.action.as_str(), change.kind.as_str(), &change.name].map(cell);
+    let mut lines = vec![match change.affected as u64 {
         0 => format!("{action} {kind} {name}"),
         agents => format!("{action} {kind} {name} ({})", counted(agents, "agent", "agents")),
     }];
-    lines.extend(items(change, "details").iter().map(|detail| format!("  {}", cell(detail, ""))));
-    lines.extend(items(change, "findings").iter().filter_map(|finding| {
-        let path = layout.configurations.get(&name)?.files.get(finding["file"].as_str()?)?;
-        let position = (number(finding, "/line"), number(finding, "/column"));
-        let message = format!("{}: {}", cell(finding, "/severity"), cell(finding, "/message"));
+    lines.extend(change.details.iter().map(|detail| format!("  {}", cell(detail))));
+    lines.extend(change.findings.iter().filter_map(|finding| {
+        let path = layout.configurations.get(&name)?.files.get(&finding.file)?;
+        let position = (finding.line as u64, finding.column as u64);
+        let message = format!("{}: {}", cell(&finding.severity), cell(&finding.message));
         Some(format!("  {}", error_at(path, Some(position), message)))
     }));
     lines

@@ -6,8 +6,11 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use ampora_rest::configurations::{FileWithBody, LIST_CONFIGURATIONS, SHOW_VERSION, VersionQuery};
+use ampora_rest::groups::{Group, LIST_GROUPS};
 use ampora_view::redact;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use super::group_file::GroupFile;
 use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_STEM};
@@ -16,9 +19,8 @@ use crate::CliError;
 use crate::args::ConnectionArgs;
 use crate::client::configs::{file_bytes, upload};
 use crate::client::error::ClientError;
-use crate::client::legacy::Call;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{cell, counted, items, number};
+use crate::client::text::counted;
 use crate::client::{CommandContext, args};
 
 /// Arguments of `export`.
@@ -35,17 +37,26 @@ pub struct ExportArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: Renderers<serde_json::Value> = Renderers {
+/// What an export has done.
+#[derive(Debug, Default, Serialize)]
+struct ExportResult {
+    written: Vec<String>,
+    removed: Vec<String>,
+    configurations: usize,
+    groups: usize,
+}
+
+const RESULT: Renderers<ExportResult> = Renderers {
     text: |result, _| {
         format!(
             "exported {} and {}: {} written, {} removed\n",
-            counted(number(result, "/configurations"), "configuration", "configurations"),
-            counted(number(result, "/groups"), "group", "groups"),
-            counted(items(result, "written").len() as u64, "file", "files"),
-            items(result, "removed").len(),
+            counted(result.configurations as u64, "configuration", "configurations"),
+            counted(result.groups as u64, "group", "groups"),
+            counted(result.written.len() as u64, "file", "files"),
+            result.removed.len(),
         )
     },
-    names: |result| items(result, "written").iter().map(|path| cell(path, "")).collect(),
+    names: |result| result.written.clone(),
 };
 
 /// The existing and the desired files of the target directory.
@@ -58,36 +69,35 @@ struct Export<'a> {
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
-    let groups = client.old_pages(Call::get(&["groups"]), "items", None).await?;
-    let configurations = client.old_pages(Call::get(&["configurations"]), "items", None).await?;
+    let groups = client.list(LIST_GROUPS.call(), None).await?.body.items;
+    let configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
     let mut export = Export { directory, existing: Layout::read(directory)?, desired: BTreeMap::new() };
     let mut newest_versions = BTreeMap::new();
-    for configuration in items(&configurations, "items") {
-        let name = export.validated_name(configuration)?;
-        let call = Call::get(&["configurations", &name, "versions", "newest"]).with("raw", Some(true));
-        let version = client.get(call).await?;
-        export.add_configuration(&name, items(&version, "files"))?;
-        newest_versions.insert(name, number(&version, "/version"));
+    let raw = VersionQuery { raw: Some(true), hash: None };
+    for configuration in configurations {
+        let name = export.validated_name(&configuration.name)?;
+        let version = client.call(SHOW_VERSION.at([&name, "newest"]).query(&raw)).await?.body;
+        export.add_configuration(&name, &version.files)?;
+        newest_versions.insert(name, version.version);
     }
-    for group in items(&groups, "items") {
+    for group in &groups {
         export.add_group(group, &newest_versions)?;
     }
-    let mut result = export.write(args.force)?;
-    result["configurations"] = newest_versions.len().into();
-    result["groups"] = items(&groups, "items").len().into();
-    context.old_show(&result, RESULT)
+    let result =
+        ExportResult { configurations: newest_versions.len(), groups: groups.len(), ..export.write(args.force)? };
+    context.show(&result.into(), RESULT)
 }
 
 impl Export<'_> {
     /// Returns the name of a configuration or group, after checking that it is safe to use in a path.
-    fn validated_name(&self, object: &Value) -> Result<String, ClientError> {
-        args::parse_name(&cell(object, "/name")).map_err(|error| invalid(self.directory, error))
+    fn validated_name(&self, name: &str) -> Result<String, ClientError> {
+        args::parse_name(name).map_err(|error| invalid(self.directory, error))
     }
 
     /// Adds the files of a configuration's version to the desired files.
-    fn add_configuration(&mut self, name: &str, files: &[Value]) -> Result<(), ClientError> {
+    fn add_configuration(&mut self, name: &str, files: &[FileWithBody]) -> Result<(), ClientError> {
         let folder = self.directory.join(CONFIGURATIONS).join(name);
         if files.is_empty() {
             return Err(invalid(&folder, "a version without files cannot be exported"));
@@ -95,8 +105,8 @@ impl Export<'_> {
         let old_unnamed_path = self.existing.configurations.get(name).and_then(|paths| paths.files.get(""));
         let mut paths = Vec::new();
         for file in files {
-            let (file_name, bytes) = (file["name"].as_str().unwrap_or_default(), file_bytes(file));
-            let implies_type = |path: &Path| file["content_type"] == upload::content_type(file_name, path, &bytes);
+            let (file_name, bytes) = (file.name.as_str(), file_bytes(file));
+            let implies_type = |path: &Path| file.content_type == upload::content_type(file_name, path, &bytes);
             let path = if file_name.is_empty() {
                 let stem = if files.len() == 1 { folder.clone() } else { folder.join(UNNAMED_STEM) };
                 let choices = EXTENSIONS.map(|extension| stem.with_added_extension(extension));
@@ -120,32 +130,22 @@ impl Export<'_> {
     }
 
     /// Adds a group's file to the desired files. `newest_versions` has the newest version number of each configuration.
-    fn add_group(&mut self, group: &Value, newest_versions: &BTreeMap<String, u64>) -> Result<(), ClientError> {
-        let name = self.validated_name(group)?;
+    fn add_group(&mut self, group: &Group, newest_versions: &BTreeMap<String, u32>) -> Result<(), ClientError> {
+        let name = self.validated_name(&group.name)?;
         let existing = self.existing.groups.get(&name);
         let path = existing.cloned().unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());
-        // The cluster does not store `max_affected` and `allow_missing`, so keep them from the old file.
-        let mut file = json!(old_file);
-        // A file is pinned if it names a version number. Otherwise it refers to the newest version.
-        let was_pinned = file["configuration"]["version"].is_u64();
-        for field in ["selector", "priority", "configuration", "pace", "variables"] {
-            file[field] = group[field].clone();
+        let assigned = group.configuration.as_ref();
+        let is_older = assigned.is_some_and(|assigned| newest_versions.get(&*assigned.name) != Some(&assigned.version));
+        if is_older {
+            warn(
+                &path,
+                "the group is pinned to an older version, which is not exported: its number is valid only in this cluster",
+            );
         }
-        if let Some(assigned) = file["configuration"].as_object_mut() {
-            assigned.retain(|field, _| field == "name" || field == "version");
-            if newest_versions.get(&cell(group, "/configuration/name"))
-                != Some(&number(group, "/configuration/version"))
-            {
-                warn(
-                    &path,
-                    "the group is pinned to an older version, which is not exported: its number is valid only in this cluster",
-                );
-            } else if !was_pinned {
-                assigned.remove("version");
-            }
-        }
-        let file: GroupFile = serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
+        let is_pinned = is_older || old_file.as_ref().is_some_and(GroupFile::is_pinned);
+        let file =
+            GroupFile::of(group, assigned.map(|assigned| assigned.version).filter(|_| is_pinned), old_file.as_ref());
         let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
@@ -170,7 +170,7 @@ impl Export<'_> {
     }
 
     /// Writes the changed files and removes the obsolete ones. Without `force`, fails if an existing file would change.
-    fn write(mut self, force: bool) -> Result<Value, ClientError> {
+    fn write(mut self, force: bool) -> Result<ExportResult, ClientError> {
         let obsolete: Vec<_> = self.existing.files().filter(|path| !self.desired.contains_key(*path)).collect();
         // Skip the files that already have the desired content.
         self.desired.retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
@@ -197,7 +197,7 @@ impl Export<'_> {
         let text = |path: &PathBuf| path.display().to_string();
         let written: Vec<_> = self.desired.keys().map(text).collect();
         let removed: Vec<_> = obsolete.into_iter().map(text).collect();
-        Ok(json!({"written": written, "removed": removed}))
+        Ok(ExportResult { written, removed, ..ExportResult::default() })
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ampora_collector::yaml::{self, SyntaxError};
+use ampora_rest::groups::{Assignment, Group, Pace, PutGroup};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -26,12 +27,12 @@ pub(super) struct GroupFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     configuration: Option<AssignedVersion>,
     #[serde(default = "slow_start")]
-    pace: String,
+    pace: Pace,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    max_affected: Option<u32>,
+    max_affected: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     allow_missing: Option<bool>,
 }
@@ -45,8 +46,8 @@ struct AssignedVersion {
     version: Option<u32>,
 }
 
-fn slow_start() -> String {
-    "slow-start".to_owned()
+fn slow_start() -> Pace {
+    Pace::SlowStart
 }
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
@@ -72,6 +73,48 @@ impl GroupFile {
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
         Ok(file)
+    }
+
+    /// Describes a group. `version` is the number to which the file pins it, and `old` is its previous file.
+    pub(super) fn of(group: &Group, version: Option<u32>, old: Option<&GroupFile>) -> GroupFile {
+        GroupFile {
+            selector: group.selector.to_string(),
+            priority: group.priority,
+            configuration: group
+                .configuration
+                .as_ref()
+                .map(|assigned| AssignedVersion { name: assigned.name.to_string(), version }),
+            pace: group.pace.clone(),
+            variables: group
+                .variables
+                .iter()
+                .map(|(name, value)| (name.to_string(), Some(value.to_string())))
+                .collect(),
+            // The cluster does not store these two settings.
+            max_affected: old.and_then(|old| old.max_affected),
+            allow_missing: old.and_then(|old| old.allow_missing),
+        }
+    }
+
+    /// Returns whether the file names a version number. Otherwise it refers to the newest version.
+    pub(super) fn is_pinned(&self) -> bool {
+        self.configuration.as_ref().is_some_and(|assigned| assigned.version.is_some())
+    }
+
+    /// Converts the file into a part of the request of `apply`.
+    pub(super) fn into_request(self) -> PutGroup {
+        let variables = self.variables.into_iter().map(|(name, value)| (name.into(), value.unwrap_or_default().into()));
+        PutGroup {
+            selector: Some(self.selector),
+            priority: Some(self.priority),
+            configuration: Some(
+                self.configuration.map(|AssignedVersion { name, version }| Assignment { name, version }),
+            ),
+            pace: Some(self.pace),
+            variables: Some(variables.collect()),
+            max_affected: self.max_affected,
+            allow_missing: self.allow_missing.unwrap_or(false),
+        }
     }
 }
 

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use http::Method;
-use serde_json::{Value, json};
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::endpoint::Endpoint;
+use ampora_rest::groups::{DELETE_GROUP, DeleteDryRun, Group, GroupPreview, PREVIEW_GROUP, PreviewQuery};
 
-use super::dry_run::diff_hint;
-use super::{CHANGED, DRY_RUN, FileArgs, empty_group_hint, warnings_text};
+use super::dry_run::{self, affected_uids, diff_hint};
+use super::{CHANGED, FileArgs, agents_text, empty, warnings_text};
+use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
-use crate::client::legacy::Call;
+use crate::client::cells::{cell, optional, yes_no};
+use crate::client::configs::show_deleted;
 use crate::client::output::Renderers;
-use crate::client::text::{RenderOptions, cell, counted, items, number, table, version};
-use crate::{CliError, args::Format};
+use crate::client::table::Table;
+use crate::client::text::RenderOptions;
 
 /// Arguments of `groups preview`.
 #[derive(Debug, clap::Args)]
@@ -41,7 +44,7 @@ pub struct ActionArgs {
     name: String,
     /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
-    max_affected: Option<u32>,
+    max_affected: Option<usize>,
     /// Only show which agents would change
     #[arg(long)]
     dry_run: bool,
@@ -49,98 +52,77 @@ pub struct ActionArgs {
     pub(super) file: FileArgs,
 }
 
-const PREVIEW: Renderers<serde_json::Value> = Renderers {
-    text: |response, _: &RenderOptions| preview_text(response),
-    names: |response| {
-        items(response, "items")
-            .iter()
-            .filter(|item| item["changes"] == Value::Bool(true))
-            .map(|item| cell(item, "/instance_uid"))
-            .collect()
+impl ActionArgs {
+    fn query(&self) -> ChangeQuery {
+        ChangeQuery { dry_run: self.dry_run.then_some(true), max_affected: self.max_affected }
+    }
+}
+
+const PREVIEW: Renderers<GroupPreview> = Renderers {
+    text: preview_text,
+    names: |preview| {
+        preview.items.iter().filter(|item| item.changes).map(|item| item.instance_uid.to_string()).collect()
     },
+};
+
+const DELETE_DRY_RUN: Renderers<DeleteDryRun> = Renderers {
+    text: |DeleteDryRun { name, would_change, .. }, _| {
+        format!("nothing was changed\nwithout {}, {} would change\n", cell(name), agents_text(would_change.count))
+    },
+    names: |dry_run| affected_uids(&dry_run.would_change),
 };
 
 /// Shows which agents match and which would change.
 pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Result<(), CliError> {
-    let assign = args.assign.as_ref();
-    let assign = assign.map(|VersionName { name, version }| match version {
+    let configuration = args.assign.map(|VersionName { name, version }| match version {
         Some(version) => format!("{name}@{version}"),
-        None => name.clone(),
+        None => name,
     });
-    let call = Call::get(&["groups", &args.name, "preview"])
-        .with("selector", args.selector.as_ref())
-        .with("priority", args.priority)
-        .with("configuration", assign);
-    let limit = args.limit.limit;
-    let response = context.client.old_pages(call, "items", limit).await?;
-    context.old_show(&response, PREVIEW)
+    let query =
+        PreviewQuery { selector: args.selector, priority: args.priority, configuration, ..PreviewQuery::default() };
+    let reply = context.client.list(PREVIEW_GROUP.at([&args.name]).query(&query), args.limit.limit).await?;
+    context.show(&reply, PREVIEW)
 }
 
-/// Lifts a quarantine or reverts a group. `action` holds the path segments that follow `/groups/{name}`.
-pub(super) async fn post_action(context: &CommandContext, args: ActionArgs, action: &[&str]) -> Result<(), CliError> {
-    let path = [&["groups", args.name.as_str()], action].concat();
-    let call = Call::new(Method::POST, &path)
-        .with("dry_run", args.dry_run.then_some(true))
-        .with("max_affected", args.max_affected);
-    let response = context.client.old_call(call).await?;
-    context.old_show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
+/// Lifts a quarantine or reverts a group.
+pub(super) async fn change(
+    context: &CommandContext,
+    args: ActionArgs,
+    endpoint: Endpoint<1, Group, ChangeQuery, ()>,
+) -> Result<(), CliError> {
+    let reply = context.client.call(endpoint.at([&args.name]).query(&args.query())).await?;
+    if args.dry_run { dry_run::show(context, reply, None) } else { context.show(&reply, CHANGED) }
 }
-
-const DELETED: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| format!("{} deleted\n", cell(response, "/name")),
-    names: |response| vec![cell(response, "/name")],
-};
-
-const DELETE_DRY_RUN: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| {
-        format!(
-            "nothing was changed\nwithout {}, {} would change\n",
-            cell(response, "/name"),
-            counted(number(response, "/would_change/count"), "agent", "agents")
-        )
-    },
-    names: super::affected_uids,
-};
 
 /// Deletes a group.
 pub(super) async fn delete(context: &CommandContext, args: ActionArgs) -> Result<(), CliError> {
-    let call = Call::new(Method::DELETE, &["groups", &args.name])
-        .with("dry_run", args.dry_run.then_some(true))
-        .with("max_affected", args.max_affected);
-    let response = context.client.old_call(call).await?.body;
+    let call = DELETE_GROUP.at([&args.name]).query(&args.query());
     if args.dry_run {
-        return context.old_show(&response, DELETE_DRY_RUN);
+        return context.show(&context.client.call(call.returning()).await?, DELETE_DRY_RUN);
     }
-    // The response has no body, so there is nothing to print as JSON or YAML.
-    if matches!(context.output.format, Format::Json | Format::Yaml) {
-        return Ok(());
-    }
-    context.old_show(&json!({"name": args.name}), DELETED)
+    context.client.call(call).await?;
+    show_deleted(context, args.name)
 }
 
-fn preview_text(response: &Value) -> String {
-    let rows = items(response, "items").iter().map(|item| {
-        vec![
-            cell(item, "/instance_uid"),
-            cell(item, "/name"),
-            cell(item, "/group"),
-            cell(item, "/matches"),
-            cell(item, "/changes"),
-            version(item, "/from"),
-            version(item, "/to"),
-        ]
-    });
-    let agents = items(response, "items").iter();
-    let diff_hints: BTreeSet<_> = agents.filter_map(|item| diff_hint(&item["from"], &item["to"])).collect();
-    let head = ["UID", "NAME", "GROUP", "MATCHES", "CHANGES", "FROM", "TO"];
+fn preview_text(preview: &GroupPreview, options: &RenderOptions) -> String {
+    let table = Table::new(&preview.items, options)
+        .column("UID", |item| item.instance_uid)
+        .column("NAME", |item| &item.name)
+        .column("GROUP", |item| optional(item.group.as_ref()))
+        .column("MATCHES", |item| yes_no(item.matches))
+        .column("CHANGES", |item| yes_no(item.changes))
+        .column("FROM", |item| optional(item.from.as_ref()))
+        .column("TO", |item| optional(item.to.as_ref()));
+    let diff_hints: BTreeSet<_> =
+        preview.items.iter().filter_map(|item| diff_hint(item.from.as_ref(), item.to.as_ref())).collect();
     format!(
         "{}{} would match {}, {} would change\n{}{}{}",
-        table(&head, rows.collect(), "no agent would belong to it or change"),
-        cell(response, "/name"),
-        counted(number(response, "/matched"), "agent", "agents"),
-        counted(number(response, "/would_change"), "agent", "agents"),
+        table.render("no agent would belong to it or change"),
+        cell(&preview.name),
+        agents_text(preview.matched),
+        agents_text(preview.would_change),
         String::from_iter(diff_hints),
-        empty_group_hint(response),
-        warnings_text(response),
+        empty::hint(&preview.name, preview.matched, &preview.taken_by),
+        warnings_text(&preview.warnings),
     )
 }

@@ -1,54 +1,48 @@
 //! Explains why a group is empty: no agent matches, or the matching agents belong to groups with a higher priority.
 
-use serde_json::Value;
+use ampora_rest::groups::GroupAgents;
 
-use crate::client::text::{cell, items, number};
+use crate::client::cells::{cell, joined};
 
-/// Returns the explanation, or `None` if the group has members or the response has no `taken_by` field.
+/// Returns a line with the explanation, or an empty string if the group has members.
 ///
 /// `taken_by` lists the other groups that contain agents matching the selector.
-pub(super) fn reason(response: &Value) -> Option<String> {
-    if response["matched"] != 0 || response["taken_by"].is_null() {
-        return None;
+pub(super) fn hint(group: &str, members: usize, taken_by: &[GroupAgents]) -> String {
+    if members > 0 {
+        return String::new();
     }
-    let other_groups = items(response, "taken_by");
-    if other_groups.is_empty() {
-        let reason = "no agent has these labels yet; agents get the configuration when they connect with them";
-        return Some(reason.to_owned());
+    if taken_by.is_empty() {
+        return "hint: no agent has these labels yet; agents get the configuration when they connect with them\n"
+            .to_owned();
     }
-    let names: Vec<String> = other_groups.iter().map(|other| cell(other, "/name")).collect();
-    let (have, noun) = if names.len() == 1 { ("has", "group") } else { ("have", "groups") };
-    let count = other_groups.iter().map(|other| number(other, "/agents")).sum();
-    let (agents_match, them, them_members) = match count {
-        1_u64 => ("1 agent matches".to_owned(), "it", "it a member"),
+    let (have, noun) = if taken_by.len() == 1 { ("has", "group") } else { ("have", "groups") };
+    let (agents_match, them, them_members) = match taken_by.iter().map(|other| other.agents).sum() {
+        1_usize => ("1 agent matches".to_owned(), "it", "it a member"),
         count => (format!("{count} agents match"), "them", "them members"),
     };
-    Some(format!(
-        "{agents_match}, but {noun} {} {have} {them}: a higher --priority makes {them_members} of {}",
-        names.join(", "),
-        cell(response, "/name")
-    ))
+    format!(
+        "hint: {agents_match}, but {noun} {} {have} {them}: a higher --priority makes {them_members} of {}\n",
+        joined(taken_by.iter().map(|other| &other.name), ", "),
+        cell(group)
+    )
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn hint_names_the_groups_with_higher_priority() {
         let text = |groups: &[&str]| {
-            let other_groups = groups.iter().map(|name| json!({"name": name, "agents": 2}));
-            let other_groups: Vec<_> = other_groups.collect();
-            reason(&json!({"name": "prod", "matched": 0, "taken_by": other_groups})).unwrap()
+            let others: Vec<_> = groups.iter().map(|&name| GroupAgents { agents: 2, name: name.into() }).collect();
+            hint("prod", 0, &others)
         };
         assert_eq!(
             text(&["everyone"]),
-            "2 agents match, but group everyone has them: a higher --priority makes them members of prod"
+            "hint: 2 agents match, but group everyone has them: a higher --priority makes them members of prod\n"
         );
         assert!(text(&["a", "b"]).contains("4 agents match, but groups a, b have them"));
-        assert!(text(&[]).starts_with("no agent has these labels yet"));
-        assert_eq!(reason(&json!({"matched": 1, "taken_by": []})), None);
+        assert!(text(&[]).starts_with("hint: no agent has these labels yet"));
+        assert_eq!(hint("prod", 1, &[]), "");
     }
 }

@@ -1,8 +1,15 @@
 //! Tests of the requests and output of `ampora groups`.
 
+use ampora_rest::changes::WouldChange;
+use ampora_rest::groups::{GroupVersion, GroupWindow, Quarantine};
 use clap::Parser;
+use insta::assert_snapshot;
+use serde_json::{Value, json};
+use uuid::Uuid;
 
+use super::dry_run::{DRY_RUN, DryRun};
 use super::*;
+use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 #[derive(Parser)]
 struct TestCli {
@@ -17,7 +24,7 @@ fn parse(options: &[&str]) -> Result<Value, String> {
     let GroupsCommand::Put(args) = cli.command else {
         panic!("expected `groups put`");
     };
-    request_body(&args).map_err(|error| error.to_string())
+    request_body(&args).map(|body| json!(body)).map_err(|error| error.to_string())
 }
 
 const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 0 };
@@ -53,90 +60,102 @@ fn invalid_options_are_rejected() {
     }
 }
 
-fn group() -> Value {
-    json!({
-        "name": "prod", "selector": "env=prod", "priority": 10, "pace": "all-at-once",
-        "configuration": {"name": "edge", "version": 2, "hash": "h"},
-        "settled": {"name": "edge", "version": 2, "hash": "h"}, "next": null, "quarantined": null,
-        "matched": 3, "affected": 2, "confirmed": 1, "failed": 1,
-        "changed_at": "1970-01-01T00:00:00.000Z", "changed_by": "admin",
-    })
+fn version(name: &str, version: u32) -> GroupVersion {
+    GroupVersion { hash: format!("hash{version}"), name: name.into(), version }
+}
+
+fn group() -> Group {
+    Group {
+        affected: 2,
+        applied_index: None,
+        changed_at: A_MINUTE_AGO.to_owned(),
+        changed_by: "admin".into(),
+        configuration: Some(version("edge", 2)),
+        confirmed: 1,
+        disconnected: 0,
+        dry_run: None,
+        failed: 1,
+        matched: 3,
+        name: "prod".into(),
+        next: None,
+        pace: Pace::AllAtOnce,
+        previous: None,
+        priority: 10,
+        quarantined: None,
+        quarantined_hashes: Vec::new(),
+        revision: 1,
+        rollout: None,
+        running: Vec::new(),
+        selector: "env=prod".into(),
+        settled: Some(version("edge", 2)),
+        taken_by: None,
+        variables: [].into(),
+        would_change: None,
+        warnings: None,
+        window: None,
+        region: None,
+    }
+}
+
+fn rolling_out() -> Group {
+    let window = Some(GroupWindow { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
+    Group { configuration: Some(version("edge", 3)), next: Some(version("edge", 3)), window, ..group() }
 }
 
 #[test]
 fn put_reports_how_many_agents_match_and_change() {
-    assert_eq!(
-        put_text(&group(), "created"),
-        "prod created: env=prod\n\
-         configuration  edge@2\n\
-         agents         3 agents, 1 confirmed, 2 to change, 1 failed\n"
-    );
-    let mut unassigned = group();
-    unassigned["configuration"] = Value::Null;
+    assert_snapshot!(rendered(CREATED, &group()));
+    let unassigned = Group { configuration: None, settled: None, ..group() };
     assert!(put_text(&unassigned, "changed").contains("nothing is assigned"));
 }
 
 #[test]
 fn warnings_come_last() {
-    let mut with_warnings = group();
-    with_warnings["warnings"] = json!(["agents decide"]);
-    for text in
-        [put_text(&with_warnings, "changed"), details_text(&with_warnings, &OPTIONS), dry_run_text(&with_warnings)]
-    {
+    let group = Group { warnings: Some(vec!["agents decide".to_owned()]), ..group() };
+    let dry_run = (DRY_RUN.text)(&DryRun { group: group.clone(), from: None }, &OPTIONS);
+    for text in [put_text(&group, "changed"), details_text(&group, &OPTIONS), dry_run] {
         assert!(text.ends_with("warning: agents decide\n"), "{text}");
     }
 }
 
 #[test]
 fn details_show_both_versions_during_a_rollout() {
-    let mut rolling_out = group();
-    rolling_out["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
-    rolling_out["configuration"] = rolling_out["next"].clone();
-    let details = details_text(&rolling_out, &OPTIONS);
-    assert!(details.contains("configuration  edge@2 (edge@3 rolling out)\n"));
-    assert!(details.contains("`ampora groups revert prod` returns"));
+    assert_snapshot!(rendered(DETAILS, &rolling_out()));
 }
 
-/// The output must not suggest that agents run a quarantined version, or count offline agents as
-/// connected.
+/// The output must not suggest that agents run a quarantined version, or count offline agents as connected.
 #[test]
 fn quarantined_versions_and_offline_agents_are_marked() {
-    let mut quarantined = group();
-    quarantined["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
-    quarantined["configuration"] = quarantined["next"].clone();
-    quarantined["quarantined_hashes"] = json!(["i"]);
-    quarantined["quarantined"] = json!({"name": "edge", "version": 3, "hash": "i", "reason": "no"});
-    quarantined["disconnected"] = json!(2);
-    let list = list_text(&json!({"items": [quarantined]}), &OPTIONS);
-    assert!(list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"), "{list}");
-    let details = details_text(&quarantined, &OPTIONS);
-    assert!(details.contains("1 agent, 1 confirmed"), "{details}");
-    assert!(details.contains("2 more are offline"), "{details}");
-    assert!(details.contains("ampora groups lift prod"), "{details}");
+    let quarantine = Quarantine {
+        agents: 1,
+        failures: 1,
+        hash: "hash3".to_owned(),
+        message: String::new(),
+        name: "edge".into(),
+        reason: "no".to_owned(),
+        since: A_MINUTE_AGO.to_owned(),
+        version: 3,
+    };
+    let group = Group {
+        quarantined_hashes: vec![quarantine.hash.clone()],
+        quarantined: Some(quarantine),
+        disconnected: 2,
+        ..rolling_out()
+    };
+    let list = GroupList { applied_index: 1, r#continue: None, items: vec![group.clone()], incomplete: None };
+    assert_snapshot!([rendered(LIST, &list), rendered(DETAILS, &group)].join("\n\n"));
 }
 
 #[test]
 fn dry_run_lists_affected_agents_and_counts_the_rest() {
-    let mut response = group();
-    response["would_change"] = json!({"count": 3, "agents": ["u1", "u2"]});
-    assert_eq!(
-        dry_run_text(&response),
-        "nothing was changed\n\
-         prod would match 3 agents, 3 agents would change\n\
-         \u{20} u1\n\u{20} u2\n\u{20} and 1 more\n"
-    );
-    assert_eq!(affected_uids(&response), ["u1", "u2"]);
+    let would_change = Some(WouldChange { agents: [1, 2].map(Uuid::from_u128).into(), count: 3, disconnected: 0 });
+    assert_snapshot!(rendered(DRY_RUN, &DryRun { group: Group { would_change, ..group() }, from: None }));
 }
 
 #[test]
 fn dry_run_names_the_command_that_compares_the_versions() {
-    let text = |name| {
-        dry_run_text(&json!({
-            "from": {"name": name, "version": 6},
-            "configuration": {"name": "edge", "version": 7},
-        }))
-    };
-    assert!(text("edge").contains("ampora configs diff edge 6 7\n"));
+    let text = |name| rendered(DRY_RUN, &DryRun { group: group(), from: Some(version(name, 1)) });
+    assert!(text("edge").contains("ampora configs diff edge 1 2\n"));
     assert!(!text("other").contains("configs diff"));
 }
 

@@ -1,9 +1,9 @@
 //! Changes and shows the variables of a group.
 
+use ampora_rest::groups::{Group, PutGroup};
 use ampora_view::redact;
-use serde_json::Value;
 
-use crate::client::text::{escape, number};
+use crate::client::text::escape;
 
 /// The options of `groups put` that change variables.
 #[derive(Debug, Default, clap::Args)]
@@ -30,26 +30,22 @@ impl VariableArgs {
     ///
     /// Returns the revision of `group`, which is 0 for a new group, or `None` if neither option was given. The request
     /// replaces all variables, so it must require this revision to avoid overwriting a concurrent change.
-    pub(super) fn merge_into(&self, body: &mut Value, group: Option<&Value>) -> Option<u64> {
+    pub(super) fn merge_into(&self, body: &mut PutGroup, group: Option<&Group>) -> Option<u64> {
         if self.is_empty() {
             return None;
         }
-        let group = group.unwrap_or(&Value::Null);
-        let mut values = group["variables"].as_object().cloned().unwrap_or_default();
-        values.retain(|name, _| !self.unset_var.contains(name));
-        for (name, value) in &self.var {
-            values.insert(name.clone(), value.as_str().into());
-        }
-        body["variables"] = values.into();
-        Some(number(group, "/revision"))
+        let mut values = group.map(|group| group.variables.clone()).unwrap_or_default();
+        values.retain(|name, _| !self.unset_var.iter().any(|unset| **unset == **name));
+        values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
+        body.variables = Some(values);
+        Some(group.map_or(0, |group| group.revision))
     }
 }
 
 /// Returns one line of the detail view for each variable, with probable secrets redacted.
-pub(super) fn lines(group: &Value) -> impl Iterator<Item = (&'static str, String)> {
-    let values = group["variables"].as_object().into_iter().flatten();
-    values.map(|(name, value)| {
-        let value = redact::labelled(name, &value.as_str().unwrap_or_default().into());
+pub(super) fn lines(group: &Group) -> impl Iterator<Item = (&'static str, String)> {
+    group.variables.iter().map(|(name, value)| {
+        let value = redact::labelled(name, value);
         ("variable", escape(&format!("{name}={value}")).into_owned())
     })
 }

@@ -10,7 +10,7 @@ use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::cells::{cell, optional};
 use crate::client::output::Renderers;
-use crate::client::text::{self, card, items, table};
+use crate::client::text::card;
 
 /// The renderers of `ampora status --region`.
 pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
@@ -53,20 +53,4 @@ pub(in crate::client) fn missing_regions_lines(incomplete: &[MissingRegion]) -> 
 /// Like [`missing_regions_lines`], for a response of any type.
 pub(in crate::client) fn missing_regions_text(response: &Value) -> String {
     missing_regions_lines(&Vec::deserialize(&response["incomplete"]).unwrap_or_default())
-}
-
-/// Formats the rows of a list. With `--region`, adds a cluster column and lists the regions that did not respond.
-pub(in crate::client) fn list_table(
-    list: &Value,
-    head: &[&str],
-    mut rows: Vec<Vec<String>>,
-    empty_text: &str,
-) -> String {
-    if list.get("incomplete").is_none() {
-        return table(head, rows, empty_text);
-    }
-    for (row, item) in rows.iter_mut().zip(items(list, "items")) {
-        row.insert(0, text::cell(item, "/region"));
-    }
-    table(&[&["CLUSTER"], head].concat(), rows, "nothing found") + &missing_regions_text(list)
 }

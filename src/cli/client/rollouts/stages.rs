@@ -1,9 +1,10 @@
 //! Formats the stages of rollouts and previews.
 
-use ampora_raft::records::Gate;
-use serde_json::Value;
+use ampora_rest::rollouts::{Gate, Rollout, RolloutPreview, RolloutStage, StageState};
 
-use crate::client::text::{cell, counted, items, number, table, text_at, version};
+use crate::client::cells::{cell, joined, optional};
+use crate::client::table::Table;
+use crate::client::text::{RenderOptions, counted};
 
 /// The width of a progress bar, in characters.
 const BAR_WIDTH: u64 = 10;
@@ -11,82 +12,79 @@ const BAR_WIDTH: u64 = 10;
 /// Maximum number of example agents that a preview lists for each stage.
 const EXAMPLES_MAX: usize = 3;
 
-/// Returns the first two cells of a stage's row: its number and name, and its selector or percentage.
-fn leading_cells(position: usize, stage: &Value) -> Vec<String> {
-    let name = text_at(stage, "/name").map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
-    let coverage = text_at(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
-    vec![name, coverage]
+/// Formats the number of a stage, and its name if it has one.
+fn stage_title(position: usize, name: Option<&str>) -> String {
+    name.filter(|name| !name.is_empty()).map_or_else(|| position.to_string(), |name| format!("{position} {name}"))
+}
+
+/// Formats the selector of a stage, or else its percentage.
+fn coverage(selector: Option<&str>, percent: Option<u32>) -> String {
+    selector.map_or_else(|| format!("{}%", percent.unwrap_or(0)), str::to_owned)
 }
 
 /// Returns the lines for the rollout's change window and for the gates of its current stage.
 ///
 /// The change window sets the hours in which the rollout makes offers. Each gate limits the number of agents that may
 /// fail in one way.
-pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
+pub(super) fn plan_lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
-    let window = &rollout["window"];
-    if window.is_object() {
-        let days: Vec<_> = items(window, "days").iter().map(|day| cell(day, "")).collect();
-        let [from, to, zone] = ["/from", "/to", "/time_zone"].map(|pointer| cell(window, pointer));
-        lines.push(("window", format!("{} {from}-{to} {zone}", days.join(","))));
+    if let Some(window) = &rollout.window {
+        let [from, to, zone] = [&*window.from, &window.to, &window.time_zone].map(cell);
+        lines.push(("window", format!("{} {from}-{to} {zone}", joined(&window.days, ","))));
     }
-    if let Some(stage) = items(rollout, "stages").iter().rfind(|stage| stage["gates"].is_object()) {
-        let gates = Gate::ALL.map(Gate::as_str).map(|name| {
-            let gate = &stage["gates"][name];
-            format!("{name} {}/{}", number(gate, "/count"), number(gate, "/limit"))
-        });
-        lines.push(("gates", format!("{}; then {}", gates.join(", "), cell(rollout, "/on_gate"))));
+    if let Some(gates) = rollout.stages.iter().rev().find_map(|stage| stage.gates.as_ref()) {
+        let gates = [
+            (Gate::Failed, &gates.failed),
+            (Gate::Unhealthy, &gates.unhealthy),
+            (Gate::Disconnected, &gates.disconnected),
+        ];
+        let gates = gates.map(|(gate, value)| format!("{gate} {}/{}", value.count, value.limit));
+        lines.push(("gates", format!("{}; then {}", gates.join(", "), optional(rollout.on_gate.as_ref()))));
     }
     lines
 }
 
 /// Formats the progress of all stages, if there are any.
-pub(super) fn progress_table(rollout: &Value) -> String {
-    let rows = (1..).zip(items(rollout, "stages")).map(|(position, stage)| {
-        let (confirmed, agents) = (number(stage, "/confirmed"), number(stage, "/agents"));
-        let filled_width = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
-        let bar: String = (0..BAR_WIDTH).map(|at| if at < filled_width { '#' } else { '.' }).collect();
-        let counts = [
-            format!("{bar} {confirmed} of {agents}"),
-            cell(stage, "/failed"),
-            cell(stage, "/unhealthy"),
-            cell(stage, "/silent"),
-        ];
-        let mut row = leading_cells(position, stage);
-        row.push(cell(stage, "/state"));
-        row.extend(counts.map(|count| if stage["state"] == "pending" { "-".to_owned() } else { count }));
-        row
-    });
-    optional_table(&["STAGE", "COVERS", "STATE", "CONFIRMED", "FAILED", "UNHEALTHY", "SILENT"], rows.collect())
+pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> String {
+    let stages: Vec<_> = (1..).zip(&rollout.stages).collect();
+    let once_opened =
+        |stage: &RolloutStage, text: String| optional((stage.state != StageState::Pending).then_some(text));
+    Table::new(&stages, options)
+        .column("STAGE", |(position, stage)| stage_title(*position, stage.name.as_deref()))
+        .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
+        .column("STATE", |(_, stage)| &stage.state)
+        .column("CONFIRMED", |(_, stage)| once_opened(stage, progress_bar(stage)))
+        .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed)))
+        .column("UNHEALTHY", |(_, stage)| once_opened(stage, cell(stage.unhealthy)))
+        .column("SILENT", |(_, stage)| once_opened(stage, cell(stage.silent)))
+        .render_as_section()
+}
+
+fn progress_bar(&RolloutStage { confirmed, agents, .. }: &RolloutStage) -> String {
+    let filled_width = u64::from(confirmed) * BAR_WIDTH / u64::from(agents.max(1));
+    let bar: String = (0..BAR_WIDTH).map(|at| if at < filled_width { '#' } else { '.' }).collect();
+    format!("{bar} {confirmed} of {agents}")
 }
 
 /// Formats the response to a dry run.
-pub(super) fn preview_text(response: &Value) -> String {
-    let rows = (1..).zip(items(response, "stages")).map(|(position, stage)| {
-        let examples = items(stage, "examples").iter().take(EXAMPLES_MAX);
-        let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
-        let mut row = leading_cells(position, stage);
-        row.extend([
-            cell(stage, "/agents"),
-            cell(stage, "/disconnected"),
-            format!("{}s", number(stage, "/soak_seconds")),
-            cell(stage, "/advance"),
-            names.join(", "),
-        ]);
-        row
-    });
-    let head = ["STAGE", "COVERS", "AGENTS", "DISCONNECTED", "SOAK", "ADVANCE", "EXAMPLES"];
+pub(super) fn preview_text(preview: &RolloutPreview, options: &RenderOptions) -> String {
+    let stages: Vec<_> = (1..).zip(&preview.stages).collect();
+    let table = Table::new(&stages, options)
+        .column("STAGE", |(position, stage)| stage_title(*position, stage.name.as_deref()))
+        .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
+        .column("AGENTS", |(_, stage)| stage.agents)
+        .column("DISCONNECTED", |(_, stage)| stage.disconnected)
+        .column("SOAK", |(_, stage)| format!("{}s", stage.soak_seconds))
+        .column("ADVANCE", |(_, stage)| &stage.advance)
+        .column("EXAMPLES", |(_, stage)| {
+            joined(stage.examples.iter().take(EXAMPLES_MAX).map(|agent| cell(&agent.name)), ", ")
+        });
     format!(
         "{} of {} would change to {}, starting {}\n{}",
-        counted(number(response, "/would_change/count"), "agent", "agents"),
-        cell(response, "/group"),
-        version(response, "/to"),
-        text_at(response, "/starts_at").unwrap_or_else(|| "now".to_owned()),
-        optional_table(&head, rows.collect())
+        counted(preview.would_change.count as u64, "agent", "agents"),
+        cell(&preview.group),
+        cell(&preview.to),
+        preview.starts_at.as_ref().map_or_else(|| "now".to_owned(), cell),
+        table.render_as_section()
     )
-}
-
-/// Formats a table after a blank line, or returns an empty string if there are no rows.
-fn optional_table(head: &[&str], rows: Vec<Vec<String>>) -> String {
-    if rows.is_empty() { String::new() } else { format!("\n{}", table(head, rows, "")) }
 }

@@ -1,8 +1,10 @@
 //! `ampora rollouts start`: starts or previews a rollout, with stages from the options or from a plan file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use http::Method;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::rollout_plans::{NewRollout, NewStage};
+use ampora_rest::rollouts::{RolloutPreview, START_ROLLOUT};
 use serde_json::{Map, Value, json};
 
 use super::{DETAILS, show, stages};
@@ -10,10 +12,8 @@ use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
 use crate::client::directory::read_yaml;
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
+use crate::client::error::ClientError;
 use crate::client::output::Renderers;
-use crate::client::text::{cell, items};
 use crate::client::times::parse_seconds_or_zero;
 
 /// Arguments of `rollouts start`.
@@ -39,7 +39,7 @@ pub struct StartArgs {
     replaces: Option<u64>,
     /// Fail if more agents than this would change in all stages together
     #[arg(long, value_name = "N")]
-    max_affected: Option<u32>,
+    max_affected: Option<usize>,
     /// Start even if agents lack components that the version uses
     #[arg(long)]
     allow_missing: bool,
@@ -50,43 +50,49 @@ pub struct StartArgs {
     watch: WatchArgs,
 }
 
-const PREVIEW: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| stages::preview_text(response),
-    names: |response| {
-        let uids = items(response, "stages").iter().flat_map(|stage| items(stage, "uids"));
-        uids.map(|uid| cell(uid, "")).collect()
-    },
+const PREVIEW: Renderers<RolloutPreview> = Renderers {
+    text: stages::preview_text,
+    names: |preview| preview.stages.iter().flat_map(|stage| &stage.uids).map(ToString::to_string).collect(),
 };
 
 pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(), CliError> {
-    let mut body = match &args.plan {
-        // Always send `stages`. Without that field the node uses the group's pace, so an empty plan file could change
-        // all agents at once.
-        Some(path) => {
-            let mut plan: Map<String, Value> = read_yaml(path, "a plan")?;
-            plan.retain(|_, value| !value.is_null());
-            plan.entry("stages").or_insert(json!([]));
-            Value::Object(plan)
-        }
-        None if args.stages.is_empty() => json!({}),
-        None => {
-            let stages = args.stages.iter().map(|percent| json!({"percent": percent, "soak_seconds": args.soak}));
-            json!({"stages": stages.collect::<Value>()})
-        }
+    // The node rejects a soak time that is too long, and names the limit.
+    let soak_seconds = args.soak.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
+    let stages =
+        args.stages.iter().map(|&percent| NewStage { percent: Some(percent), soak_seconds, ..NewStage::default() });
+    let request = NewRollout {
+        stages: (!args.stages.is_empty()).then(|| stages.collect()),
+        replaces: args.replaces.map(|id| id.to_string()),
+        allow_missing: args.allow_missing,
+        region: context.client.region.clone(),
+        ..NewRollout::new(args.group, args.assign.into())
     };
-    body["group"] = args.group.into();
-    body["configuration"] = json!({"name": args.assign.name, "version": args.assign.version});
-    body["replaces"] = args.replaces.map(|id| id.to_string()).into();
-    body["allow_missing"] = args.allow_missing.into();
-    if let Some(region) = &context.client.region {
-        body["region"] = region.as_str().into();
+    let query = ChangeQuery { dry_run: args.dry_run.then_some(true), max_affected: args.max_affected };
+    let call = START_ROLLOUT.call().query(&query);
+    let call = match &args.plan {
+        Some(path) => call.raw_body("application/json", with_plan(&request, path)?.into()),
+        None => call.body(&request),
+    };
+    if args.dry_run {
+        return context.show(&context.client.call(call.returning()).await?, PREVIEW);
     }
-    let call = Call::new(Method::POST, &["rollouts"])
-        .with("dry_run", args.dry_run.then_some(true))
-        .with("max_affected", args.max_affected);
-    let response = context.client.old_call(call.body(Body::Json(body))).await?.body;
+    let reply = context.client.call(call).await?;
     if args.watch.watch {
-        return show(context, &cell(&response, "/id"), args.watch).await;
+        return show(context, &reply.body.id, args.watch).await;
     }
-    context.old_show(&response, if args.dry_run { PREVIEW } else { DETAILS })
+    context.show(&reply, DETAILS)
+}
+
+/// Returns the JSON of a request with the fields of a plan file added. They are passed on as they are, because the node
+/// validates them, and a newer node may know more of them.
+fn with_plan(request: &NewRollout, path: &Path) -> Result<String, ClientError> {
+    let mut plan: Map<String, Value> = read_yaml(path, "a plan")?;
+    plan.retain(|_, value| !value.is_null());
+    // Always send `stages`. Without that field the node uses the group's pace, so an empty plan file could change all
+    // agents at once.
+    plan.entry("stages").or_insert(json!([]));
+    if let Value::Object(fields) = json!(request) {
+        plan.extend(fields);
+    }
+    Ok(Value::Object(plan).to_string())
 }
