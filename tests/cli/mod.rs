@@ -20,7 +20,8 @@ use ampora_proto::capabilities::agent::{
 use ampora_test_kit::{Agent, Node, Output, eventually};
 use serde_json::Value;
 
-/// The capabilities of an agent that accepts configurations and restarts, but does not report its effective configuration.
+/// The capabilities of an agent that accepts configurations and restarts, but does not report its effective
+/// configuration.
 const CAPABLE: u64 =
     REPORTS_STATUS | REPORTS_HEALTH | REPORTS_REMOTE_CONFIG | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND;
 

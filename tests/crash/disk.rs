@@ -166,7 +166,8 @@ fn exits_on_full_disk(disk: Disk) -> bool {
         let clients: Vec<_> = (0..4).map(|first| scope.spawn(move || write_configs(node, first))).collect();
         let stored = within(TIMEOUT)
             .try_until("some writes are stored", || node.try_get("/configurations?limit=1000")["items"][8].is_object());
-        // stop just above the watermark, then fill the rest so quickly that the server is unlikely to reject writes in time
+        // stop just above the watermark, then fill the rest so quickly that the server is unlikely to reject writes in
+        // time
         disk.fill(DISK_BYTES / 5);
         disk.fill(0);
         let status = within(EXIT_WITHIN).try_until("the exit", || node.process.exit_status());

@@ -36,8 +36,8 @@ impl Process {
 
     /// Starts a program that has children of its own, in `dir` and with the log `NAME.log` there.
     ///
-    /// `words` are the arguments of `env`: variables, the program, and its arguments. Dropping the handle also kills the
-    /// children. The program is killed when the calling thread ends.
+    /// `words` are the arguments of `env`: variables, the program, and its arguments. Dropping the handle also kills
+    /// the children. The program is killed when the calling thread ends.
     pub fn with_children(dir: &Path, name: &str, words: &[&str]) -> Self {
         let mut command = Command::new("setpriv");
         // Processes that a script starts in the background ignore SIGINT, and their children inherit that.

@@ -10,7 +10,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The usual pause between two checks of a condition.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// The result of one check of a condition: `bool`, `Option`, or `Result` with an error that describes the current state.
+/// The result of one check of a condition: `bool`, `Option`, or `Result` with an error that describes the current
+/// state.
 pub trait Outcome {
     /// What the wait returns when the condition is met.
     type Value;

@@ -1,4 +1,5 @@
-//! Many simulated agents in the process of the test. The kit does not have them, because they need crates of the server.
+//! Many simulated agents in the process of the test. The kit does not have them, because they need crates of the
+//! server.
 
 use std::time::Duration;
 
@@ -53,8 +54,8 @@ impl Fleet {
         self.fleet.summary()
     }
 
-    /// Disconnects all agents. Panics if any of them lost its connection, failed to connect, was rejected, or was given a
-    /// new UID.
+    /// Disconnects all agents. Panics if any of them lost its connection, failed to connect, was rejected, or was given
+    /// a new UID.
     pub(crate) fn stop(self) {
         for summary in [self.summary(), self.leave()] {
             let faults = [

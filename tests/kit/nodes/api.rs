@@ -1,6 +1,7 @@
 //! Sends raw requests to a node, and reads its metrics.
 //!
-//! A raw request shows the status, the headers and the field names as the node sends them. `calls.rs` has the typed calls.
+//! A raw request shows the status, the headers and the field names as the node sends them. `calls.rs` has the typed
+//! calls.
 
 use std::fmt;
 use std::ops::Index;
@@ -189,8 +190,8 @@ impl Api {
         send(self.request(method, path, body).header("idempotency-key", key))
     }
 
-    /// Sends a change, and repeats it with the same idempotency key while its outcome is unknown, because a busy machine
-    /// may be electing a leader.
+    /// Sends a change, and repeats it with the same idempotency key while its outcome is unknown, because a busy
+    /// machine may be electing a leader.
     #[track_caller]
     pub fn change(&self, method: Method, path: &str, body: &Value) -> Response {
         static CHANGES: AtomicU64 = AtomicU64::new(0);

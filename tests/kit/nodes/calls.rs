@@ -12,8 +12,8 @@ use super::api::block_on;
 use crate::{Api, eventually};
 
 impl Api {
-    /// Makes a call that must succeed. Repeats it while its outcome is unknown, because a busy machine may be electing a
-    /// leader. A change takes effect only once.
+    /// Makes a call that must succeed. Repeats it while its outcome is unknown, because a busy machine may be electing
+    /// a leader. A change takes effect only once.
     #[track_caller]
     pub fn call<R: DeserializeOwned + Send, Q, B>(&self, call: &Call<R, Q, B>) -> R {
         let (seed, target) = (rand::random(), call.request.target());

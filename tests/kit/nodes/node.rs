@@ -128,8 +128,8 @@ impl StartingNode {
     }
 }
 
-/// A node that has started. It dereferences to its [`Api`]. Dropping it kills the process, and prints the end of its log
-/// if the test has failed.
+/// A node that has started. It dereferences to its [`Api`]. Dropping it kills the process, and prints the end of its
+/// log if the test has failed.
 #[derive(Debug)]
 pub struct Node {
     /// The process.
