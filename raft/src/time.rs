@@ -1,6 +1,10 @@
 //! Assigns *fleet time*, the replicated monotonic time, to log entries, and measures how long a lease is valid.
 //!
-//! Clocks are arguments, so all functions are deterministic.
+//! It also defines [`DeadlineTime`]. Clocks are arguments, so all functions are deterministic.
+
+use std::ops::{Add, Sub};
+
+use serde::{Deserialize, Serialize};
 
 use crate::mutants::{self, Mutant};
 
@@ -10,6 +14,52 @@ pub trait Clock: Send + Sync + 'static {
     fn boot_ms(&self) -> u64;
     /// Wall time in milliseconds since 1970, for display.
     fn wall_ms(&self) -> u64;
+}
+
+/// An instant of *deadline time*: fleet time plus the periods without a leader. Tokens, sessions and dispatches expire
+/// by this clock. [`crate::fleet::Fleet::deadline_time`] converts fleet time to it.
+///
+/// It is encoded like a `u64`. Durations are milliseconds, and all arithmetic saturates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct DeadlineTime(u64);
+
+impl DeadlineTime {
+    /// Returns the instant `ms` milliseconds after the start of the clock.
+    pub const fn from_ms(ms: u64) -> Self {
+        Self(ms)
+    }
+
+    /// The milliseconds since the start of the clock, for formats that store a number.
+    pub const fn as_ms(self) -> u64 {
+        self.0
+    }
+
+    /// Returns the milliseconds from `earlier` to this instant; 0 if `earlier` is later.
+    pub const fn ms_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
+    }
+
+    /// Returns the wall time of this instant, given readings of both clocks at the same moment.
+    pub const fn to_wall_ms(self, now: Self, now_wall_ms: u64) -> u64 {
+        now_wall_ms.saturating_add(self.0).saturating_sub(now.0)
+    }
+}
+
+impl Add<u64> for DeadlineTime {
+    type Output = Self;
+
+    fn add(self, duration_ms: u64) -> Self {
+        Self(self.0.saturating_add(duration_ms))
+    }
+}
+
+impl Sub<u64> for DeadlineTime {
+    type Output = Self;
+
+    fn sub(self, duration_ms: u64) -> Self {
+        Self(self.0.saturating_sub(duration_ms))
+    }
 }
 
 /// The maximum increase of fleet time between two entries. If a leader stalls for longer, fleet time does not catch up.
@@ -103,6 +153,15 @@ impl LeaseClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn arithmetic_on_deadline_time_saturates() {
+        let (early, late) = (DeadlineTime::from_ms(5), DeadlineTime::from_ms(8));
+        assert_eq!((early + u64::MAX).as_ms(), u64::MAX);
+        assert_eq!((early - 6).as_ms(), 0);
+        assert_eq!((late.ms_since(early), early.ms_since(late)), (3, 0));
+        assert_eq!((late.to_wall_ms(early, 100), early.to_wall_ms(late, 100)), (103, 97));
+    }
 
     #[test]
     fn a_lease_is_counted_from_the_start_of_its_renewal() {

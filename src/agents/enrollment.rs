@@ -14,6 +14,7 @@ use ampora_raft::fleet::{EnrollmentCheck, EnrollmentLimits};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_raft::time::DeadlineTime;
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
@@ -40,7 +41,7 @@ const AGENTS_PER_YIELD: usize = 256;
 const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
 
 /// A placeholder for checks whose result does not depend on the time. Reading the clock would take a lock per message.
-const UNUSED_TIME_MS: u64 = 0;
+const UNUSED_TIME: DeadlineTime = DeadlineTime::from_ms(0);
 
 /// The reason why an agent is not enrolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,12 +75,12 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 /// Whether the uid is bound to an enrollment token other than the one that the sender used.
 pub fn is_bound_to_other_token(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
     let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
-    enrollment_status(server, source, uid, UNUSED_TIME_MS) == Some(foreign)
+    enrollment_status(server, source, uid, UNUSED_TIME) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    enrollment_status(server, source, uid, UNUSED_TIME_MS).is_none_or(|status| status == EnrollmentCheck::Enrolled)
+    enrollment_status(server, source, uid, UNUSED_TIME).is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
 /// Checks the agent's enrollment against the fleet. Returns `None` if the sender used no token.
@@ -87,18 +88,18 @@ fn enrollment_status(
     server: &AgentServer,
     source: &MessageSource,
     uid: InstanceUid,
-    now_ms: u64,
+    now: DeadlineTime,
 ) -> Option<EnrollmentCheck> {
     let token = source.token.as_ref()?;
     let limits =
         EnrollmentLimits { agents: server.proposer.agents_max, per_token: server.settings.agents_per_token_max };
-    Some(server.consensus.view().fleet.check_enrollment(uid, token, now_ms, limits))
+    Some(server.consensus.view().fleet.check_enrollment(uid, token, now, limits))
 }
 
 /// Returns the current *deadline time*, the replicated time against which token expiry is checked.
-pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
+pub(crate) fn deadline_time(server: &AgentServer) -> DeadlineTime {
     let fleet_ms = server.consensus.fleet_time_ms();
-    server.consensus.view().fleet.deadline_ms(fleet_ms)
+    server.consensus.view().fleet.deadline_time(fleet_ms)
 }
 
 /// Enrolls the agent if necessary, waiting briefly for the commit.
@@ -110,7 +111,7 @@ pub async fn enroll(server: &AgentServer, source: &MessageSource, uid: InstanceU
         return Ok(());
     };
     let enrollment = Box::pin(async {
-        let mut refusal = match enrollment_status(server, source, uid, deadline_ms(server)) {
+        let mut refusal = match enrollment_status(server, source, uid, deadline_time(server)) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
             Some(EnrollmentCheck::Eligible) => None,
@@ -146,7 +147,7 @@ async fn make_room(
     // Checks the enrollment as if `agents.max` were unlimited.
     let check_with_token_limit = |per_token| {
         let limits = EnrollmentLimits { agents: u32::MAX, per_token };
-        view.fleet.check_enrollment(uid, token, deadline_ms(server), limits)
+        view.fleet.check_enrollment(uid, token, deadline_time(server), limits)
     };
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
     // A token at its own limit may only evict its own agents.

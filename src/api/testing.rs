@@ -25,6 +25,7 @@ use ampora_raft::records::{
     Transport,
 };
 use ampora_raft::rows::{Row, RowKey};
+use ampora_raft::time::DeadlineTime;
 use ampora_storage::history::query::Query;
 use axum::Router;
 use bytes::Bytes;
@@ -270,7 +271,7 @@ impl TestApp {
         app
     }
 
-    pub(crate) fn add_token(&self, name: &str, role: Role, expires_at_ms: Option<u64>) {
+    pub(crate) fn add_token(&self, name: &str, role: Role, expires_at: Option<DeadlineTime>) {
         self.apply(Proposal::PutToken(PutToken {
             token: Token {
                 id: Arc::from(name),
@@ -278,7 +279,7 @@ impl TestApp {
                 role,
                 hash: Sha256::digest(format!("amp_{name}")).into(),
                 created_ms: WALL_MS,
-                expires_at_ms,
+                expires_at,
                 expires_wall_ms: None,
                 created_by: None,
             },

@@ -176,7 +176,7 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
         hash,
         uses: 1,
-        expires_ms: fleet.deadline_ms(consensus.fleet_time_ms()) + TOKEN_TTL_MS,
+        expires_at: fleet.deadline_time(consensus.fleet_time_ms()) + TOKEN_TTL_MS,
         created_ms: SystemClock.wall_ms(),
         created_by: Arc::from(""),
         redeemed: Vec::new(),

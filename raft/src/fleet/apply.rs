@@ -20,7 +20,7 @@ impl Fleet {
         if entry.time_ms > self.meta.time_ms {
             self.meta_mut().time_ms = entry.time_ms;
         }
-        let mut cx = Context::new(index, self.meta.time_ms, self.downtime.total_ms, entry);
+        let mut cx = Context::new(index, self.meta.time_ms, self.deadline_time(self.meta.time_ms), entry);
         let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),

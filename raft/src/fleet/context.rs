@@ -13,6 +13,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
+use crate::time::DeadlineTime;
 
 /// The context of one entry.
 pub(crate) struct Context<'a> {
@@ -22,7 +23,7 @@ pub(crate) struct Context<'a> {
     pub(super) time_ms: u64,
     /// The current deadline time: fleet time plus the periods without a leader. Deadlines set by operators are
     /// compared with it.
-    pub(super) deadline_ms: u64,
+    pub(super) deadline_time: DeadlineTime,
     /// The leader's wall clock, for display.
     pub(super) wall_ms: u64,
     /// The actor that made the proposal.
@@ -43,11 +44,11 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn new(index: u64, time_ms: u64, downtime_ms: u64, entry: &'a Entry) -> Self {
+    pub(super) fn new(index: u64, time_ms: u64, deadline_time: DeadlineTime, entry: &'a Entry) -> Self {
         Self {
             index,
             time_ms,
-            deadline_ms: time_ms.saturating_add(downtime_ms),
+            deadline_time,
             wall_ms: entry.wall_ms,
             actor: &entry.origin.actor,
             request_id: &entry.origin.request_id,

@@ -60,6 +60,7 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::rows::{Row, RowKey};
+use crate::time::DeadlineTime;
 
 /// The number of elements per leaf of the persistent maps.
 ///
@@ -84,7 +85,7 @@ struct Derived {
     /// Sent deliveries.
     sent: Index<(DispatchId, InstanceUid)>,
     /// Dispatches with queued deliveries, by deadline.
-    expiry: Index<(u64, DispatchId)>,
+    expiry: Index<(DeadlineTime, DispatchId)>,
     /// Dispatches whose deliveries are still being created from a selector.
     expanding: Index<DispatchId>,
     /// Bulk actions that are not finished.
@@ -103,7 +104,7 @@ struct Derived {
     /// rollout. Failures are only counted for candidates.
     candidates: Index<(ConfigHash, Arc<str>)>,
     /// API tokens by deadline.
-    token_expiry: Index<(u64, Arc<str>)>,
+    token_expiry: Index<(DeadlineTime, Arc<str>)>,
     /// Enrollment tokens by the hash of their secret.
     enrollment_hashes: Index<([u8; 32], Arc<str>)>,
     /// Agents by enrollment token.

@@ -9,6 +9,7 @@ use crate::records::{
     AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, Rollout, RolloutRules,
     Session, Token, VersionRef,
 };
+use crate::time::DeadlineTime;
 
 const MIN_UID: InstanceUid = InstanceUid::nil();
 const MAX_UID: InstanceUid = InstanceUid::max();
@@ -198,8 +199,8 @@ impl Fleet {
         (&self.derived.expanding).into_iter().copied()
     }
 
-    /// The earliest deadline of a queued delivery, in deadline time.
-    pub fn next_expiry_ms(&self) -> Option<u64> {
+    /// The earliest deadline of a queued delivery.
+    pub fn next_expiry(&self) -> Option<DeadlineTime> {
         (&self.derived.expiry).into_iter().next().map(|(deadline, _)| *deadline)
     }
 

@@ -207,15 +207,15 @@ impl Derived {
 
     pub(super) fn index_token(&mut self, token: &Token) {
         self.token_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
-        if let Some(at_ms) = token.expires_at_ms {
-            self.token_expiry.insert_cow((at_ms, Arc::clone(&token.id)));
+        if let Some(expires_at) = token.expires_at {
+            self.token_expiry.insert_cow((expires_at, Arc::clone(&token.id)));
         }
     }
 
     pub(super) fn unindex_token(&mut self, token: &Token) {
         self.token_hashes.remove_cow(&(token.hash, Arc::clone(&token.id)));
-        if let Some(at_ms) = token.expires_at_ms {
-            self.token_expiry.remove_cow(&(at_ms, Arc::clone(&token.id)));
+        if let Some(expires_at) = token.expires_at {
+            self.token_expiry.remove_cow(&(expires_at, Arc::clone(&token.id)));
         }
     }
 
@@ -228,7 +228,7 @@ impl Derived {
     }
 
     pub(super) fn index_dispatch(&mut self, dispatch: &Dispatch) {
-        let deadline = (dispatch.expires_at_ms, dispatch.id);
+        let deadline = (dispatch.expires_at, dispatch.id);
         let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let is_done = matches!(dispatch.state, DispatchState::Done { .. });
         update_index(&mut self.expiry, deadline, dispatch.counts.queued > 0);

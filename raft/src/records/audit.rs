@@ -7,6 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::time::DeadlineTime;
+
 /// The head of the audit chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditHead {
@@ -28,7 +30,7 @@ pub struct AuditRecord {
     /// Wall time in milliseconds since 1970, for display.
     pub at_ms: u64,
     /// Deadline time, for retention.
-    pub deadline_ms: u64,
+    pub deadline_time: DeadlineTime,
     /// The name of the token that the operator used.
     pub actor: Arc<str>,
     /// The client's address; empty if unknown.
@@ -61,7 +63,7 @@ impl AuditRecord {
     pub fn digest(&self) -> [u8; 32] {
         let mut sha = Sha256::new();
         sha.update(self.previous);
-        let numbers = [self.seq, self.index, self.at_ms, self.deadline_ms];
+        let numbers = [self.seq, self.index, self.at_ms, self.deadline_time.as_ms()];
         let numbers = numbers.map(|number| number.to_string());
         let texts = [&self.actor, &self.from, &self.request_id, &self.action, &self.target, &self.before, &self.after];
         let fields = numbers.iter().map(|number| &**number);

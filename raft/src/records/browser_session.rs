@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::time::DeadlineTime;
+
 /// The maximum number of browser sessions per token. Above the limit, the oldest is evicted.
 const SESSIONS_MAX: usize = 20;
 
@@ -14,7 +16,7 @@ pub struct BrowserSession {
     /// SHA-256 of the secret in the cookie.
     pub hash: [u8; 32],
     /// The time at which the session ends.
-    pub expires_at_ms: u64,
+    pub expires_at: DeadlineTime,
 }
 
 /// A link that signs one browser in.
@@ -23,10 +25,10 @@ pub struct LoginLink {
     /// SHA-256 of the secret in the link.
     pub hash: [u8; 32],
     /// The time at which the link stops working.
-    pub expires_at_ms: u64,
+    pub expires_at: DeadlineTime,
     /// The time at which the session started by this link ends. It is fixed in advance, so that a user cannot extend a
     /// session by creating a link.
-    pub session_expires_at_ms: u64,
+    pub session_expires_at: DeadlineTime,
 }
 
 /// A change to the browser sessions of a token. New variants must be added at the end.
@@ -58,37 +60,36 @@ pub struct BrowserSessions {
 
 impl BrowserSessions {
     /// Iterates over the sessions that have not expired.
-    pub fn active(&self, now_ms: u64) -> impl Iterator<Item = &BrowserSession> {
-        (self.sessions.iter()).filter(move |session| now_ms < session.expires_at_ms)
+    pub fn active(&self, now: DeadlineTime) -> impl Iterator<Item = &BrowserSession> {
+        (self.sessions.iter()).filter(move |session| now < session.expires_at)
     }
 
     /// Returns the session with this hash, unless it has expired.
-    pub fn session(&self, hash: &[u8; 32], now_ms: u64) -> Option<&BrowserSession> {
-        self.active(now_ms).find(|session| session.hash == *hash)
+    pub fn session(&self, hash: &[u8; 32], now: DeadlineTime) -> Option<&BrowserSession> {
+        self.active(now).find(|session| session.hash == *hash)
     }
 
     /// Returns the login link with this hash, unless it has expired.
-    pub fn link(&self, hash: &[u8; 32], now_ms: u64) -> Option<&LoginLink> {
-        (self.links.iter()).find(|link| link.hash == *hash && now_ms < link.expires_at_ms)
+    pub fn link(&self, hash: &[u8; 32], now: DeadlineTime) -> Option<&LoginLink> {
+        (self.links.iter()).find(|link| link.hash == *hash && now < link.expires_at)
     }
 
     /// Returns the state after a change, or `None` if the change was already made or refers to a session or link
     /// that has ended.
-    pub fn with_change(&self, change: BrowserChange, now_ms: u64) -> Option<Self> {
+    pub fn with_change(&self, change: BrowserChange, now: DeadlineTime) -> Option<Self> {
         let mut next = self.clone();
-        next.sessions.retain(|item| now_ms < item.expires_at_ms);
-        next.links.retain(|item| now_ms < item.expires_at_ms);
+        next.sessions.retain(|item| now < item.expires_at);
+        next.links.retain(|item| now < item.expires_at);
         match change {
             BrowserChange::SignIn(session) => add_new(&mut next.sessions, session, SESSIONS_MAX)?,
             BrowserChange::CreateLink(link) => add_new(&mut next.links, link, LINKS_MAX)?,
             BrowserChange::RedeemLink { link, session } => {
-                let session =
-                    BrowserSession { hash: session, expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms };
+                let session = BrowserSession { hash: session, expires_at: self.link(&link, now)?.session_expires_at };
                 next.links.retain(|item| item.hash != link);
                 add_new(&mut next.sessions, session, SESSIONS_MAX)?;
             }
             BrowserChange::SignOut(hash) => {
-                self.session(&hash, now_ms)?;
+                self.session(&hash, now)?;
                 next.sessions.retain(|item| item.hash != hash);
             }
         }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Bulk, Selection};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use crate::selector::Selector;
+use crate::time::DeadlineTime;
 
 /// An instruction from an operator to one or more agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +25,7 @@ pub struct Dispatch {
     /// The actor that created the dispatch.
     pub created_by: Arc<str>,
     /// Deadline time at which queued deliveries expire.
-    pub expires_at_ms: u64,
+    pub expires_at: DeadlineTime,
     /// The same deadline as wall time, computed at creation, for display.
     pub expires_wall_ms: u64,
     /// The state.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::InstanceUid;
+use crate::time::DeadlineTime;
 
 /// An enrollment token. Only the hash of its secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +19,7 @@ pub struct EnrollmentToken {
     /// How many agents can enroll; `None` for any number.
     pub uses: Option<u32>,
     /// Deadline time after which no new agents can enroll; `None` for never.
-    pub expires_at_ms: Option<u64>,
+    pub expires_at: Option<DeadlineTime>,
     /// The same deadline as wall time, for display.
     pub expires_wall_ms: Option<u64>,
     /// Labels that enrolled agents receive, sorted by key.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
+use crate::time::DeadlineTime;
 
 /// A join token. Only a hash that identifies its secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +18,7 @@ pub struct JoinToken {
     /// How many nodes can join, 1 to [`crate::fleet::limits::JOIN_USES_MAX`].
     pub uses: u32,
     /// Deadline time at which the token expires.
-    pub expires_ms: u64,
+    pub expires_at: DeadlineTime,
     /// Wall time of the creation, for display.
     pub created_ms: u64,
     /// The actor that created the token; set by `apply`.

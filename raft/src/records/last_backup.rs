@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::time::DeadlineTime;
+
 /// The last scheduled backup that was verified and stored. Its name is recorded in the audit log.
 ///
 /// The default value means that there is none.
@@ -10,5 +12,5 @@ pub struct LastBackup {
     /// The index of the last log entry that the backup includes.
     pub index: u64,
     /// The deadline time of the state in the backup.
-    pub taken_ms: u64,
+    pub taken_at: DeadlineTime,
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::RolloutId;
+use crate::time::DeadlineTime;
 
 /// The links to other clusters. The row does not exist while it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +99,7 @@ pub struct Invitation {
     /// The hash of the public key that is derived from the invitation's token.
     pub hash: [u8; 32],
     /// The deadline time until which the token can be accepted.
-    pub expires_ms: u64,
+    pub expires_at: DeadlineTime,
     /// The permission.
     pub grant: Grant,
     /// The text of a selector that every agent of a rollout must match.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
+use crate::time::DeadlineTime;
 
 /// The id of a token that a node creates itself starts with this prefix. Other ids are random hexadecimal numbers.
 const NODE_PREFIX: &str = "admin-";
@@ -47,7 +48,7 @@ pub struct Token {
     /// Wall time of the creation, for display.
     pub created_ms: u64,
     /// Deadline time at which the token expires; `None` for never.
-    pub expires_at_ms: Option<u64>,
+    pub expires_at: Option<DeadlineTime>,
     /// The same deadline as wall time, for display.
     pub expires_wall_ms: Option<u64>,
     /// The actor that created the token; set by `apply`. It is `None` for tokens that nodes create themselves.

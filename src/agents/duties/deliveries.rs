@@ -70,9 +70,8 @@ async fn expire(lease: &LeaseGuard) {
     loop {
         let consensus = &lease.server().consensus;
         let view = consensus.view();
-        let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
-        let next_ms = view.fleet.next_expiry_ms();
-        if next_ms.is_none_or(|due_ms| due_ms > now_ms) {
+        let now = view.fleet.deadline_time(consensus.fleet_time_ms());
+        if view.fleet.next_expiry().is_none_or(|due| due > now) {
             return;
         }
         let step = Proposal::ExpireDeliveries(ExpireDeliveries { limit: EXPIRED_PER_ENTRY_MAX });

@@ -95,7 +95,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         name: validate_token_name(&form.name)?,
         hash: secrets::hash(&secret),
         uses: form.uses,
-        expires_at_ms: expiry.deadline_ms,
+        expires_at: expiry.deadline_time,
         expires_wall_ms: expiry.wall_ms,
         labels: validate_labels(form.labels.unwrap_or_default())?,
         created_ms: now.wall_ms,
@@ -161,7 +161,7 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentToken {
     let used = view.fleet.enrolled_agent_count(&token.id);
-    let state = if token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms)) {
+    let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_ms)) {
         EnrollmentTokenState::Expired
     } else if token.uses.is_some_and(|uses| used >= uses) {
         EnrollmentTokenState::Spent

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ampora_raft::records::Role;
+use ampora_raft::time::DeadlineTime;
 use http::Method;
 
 use super::{Access, routes};
@@ -99,8 +100,8 @@ async fn each_route_requires_the_expected_role() {
 #[tokio::test]
 async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challenge() {
     let app = TestApp::new();
-    app.add_token("old", Role::Admin, Some(4_999));
-    app.add_token("young", Role::Viewer, Some(5_001));
+    app.add_token("old", Role::Admin, Some(DeadlineTime::from_ms(4_999)));
+    app.add_token("young", Role::Viewer, Some(DeadlineTime::from_ms(5_001)));
     let path = "/api/v1/agents";
     for credentials in ["Bearer amp_nobody", "Bearer amp_old", "Bearer viewer", "Basic amp_viewer", "amp_viewer", ""] {
         let response = app.request(Method::GET, path).header("authorization", credentials).send().await;

@@ -16,7 +16,7 @@ impl TestApp {
             name: "edge".into(),
             hash: [9; 32],
             uses: None,
-            expires_at_ms: None,
+            expires_at: None,
             expires_wall_ms: None,
             labels: labels.map(|(key, value)| ((*key).into(), (*value).into())).collect(),
             created_ms: WALL_MS,

@@ -58,7 +58,7 @@ pub fn renew(
         role: Role::Admin,
         hash: hash(&secret),
         created_ms: wall_ms,
-        expires_at_ms: None,
+        expires_at: None,
         expires_wall_ms: None,
         created_by: None,
     }))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ampora_raft::records::AuditRecord;
+use ampora_raft::time::DeadlineTime;
 use serde_json::Value;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -77,7 +78,9 @@ ON CONFLICT (hash) DO NOTHING";
         for (lineage, record) in rows {
             columns.hashes.push(record.hash.to_vec());
             columns.lineages.push(uuid::Uuid::from_u128(*lineage));
-            for (column, number) in columns.numbers.iter_mut().zip([record.seq, record.index, record.deadline_ms]) {
+            for (column, number) in
+                columns.numbers.iter_mut().zip([record.seq, record.index, record.deadline_time.as_ms()])
+            {
                 column.push(bigint(number)?);
             }
             columns.at.push(days::to_system_time(record.at_ms));
@@ -200,7 +203,7 @@ fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
     let record = AuditRecord {
         seq: number(1)?,
         index: number(2)?,
-        deadline_ms: number(3)?,
+        deadline_time: DeadlineTime::from_ms(number(3)?),
         at_ms: days::to_millis(get(row, 4)?),
         actor: text(5)?,
         from: text(6)?,

@@ -2,8 +2,9 @@
 
 use ampora_raft::proposal::{NoteBackup, Proposal};
 use ampora_raft::records::LastBackup;
+use ampora_raft::time::DeadlineTime;
 
-pub(crate) const RECORD: LastBackup = LastBackup { index: 300, taken_ms: 5_000 };
+pub(crate) const RECORD: LastBackup = LastBackup { index: 300, taken_at: DeadlineTime::from_ms(5_000) };
 
 pub(crate) fn proposal() -> Proposal {
     Proposal::NoteBackup(NoteBackup { name: "a.backup".into(), backup: RECORD })

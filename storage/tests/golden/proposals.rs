@@ -12,6 +12,7 @@ use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceU
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_raft::selector::Selector;
+use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, encode};
 
 use super::{check_coverage, check_round_trip};
@@ -91,7 +92,7 @@ pub(crate) fn token(role: Role) -> Token {
         role,
         hash: [5; 32],
         created_ms: 1,
-        expires_at_ms: (role != Role::Admin).then_some(2),
+        expires_at: (role != Role::Admin).then_some(DeadlineTime::from_ms(2)),
         expires_wall_ms: Some(7),
         created_by: Some("admin".into()),
     }
@@ -103,7 +104,7 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
         name: "edge".into(),
         hash: [6; 32],
         uses: Some(300),
-        expires_at_ms: Some(3),
+        expires_at: Some(DeadlineTime::from_ms(3)),
         expires_wall_ms: Some(4),
         labels: vec![("env".into(), "prod".into())],
         created_ms: 5,

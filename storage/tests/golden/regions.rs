@@ -8,6 +8,7 @@ use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep, Rendered, Rollou
 use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
 use ampora_raft::rows::Row;
+use ampora_raft::time::DeadlineTime;
 
 fn roster() -> Roster {
     Roster { lineage: u128::MAX - 1, index: 300, keys: vec![[1; 32], [2; 32]], addresses: vec!["eu:4322".into()] }
@@ -20,7 +21,7 @@ fn region() -> Region {
 fn invitation(roster: Option<Roster>) -> Invitation {
     Invitation {
         hash: [3; 32],
-        expires_ms: 301,
+        expires_at: DeadlineTime::from_ms(301),
         grant: Grant::Rollouts,
         selector: Some("env=dev".into()),
         max_affected: Some(302),

@@ -13,6 +13,7 @@ use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::{Row, RowKey, RowKind};
+use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, encode};
 
 use super::proposals::{REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid};
@@ -104,7 +105,7 @@ fn dispatches() -> Vec<Arc<Dispatch>> {
                 requires: 1,
                 created_ms: 2,
                 created_by: "admin".into(),
-                expires_at_ms: 3,
+                expires_at: DeadlineTime::from_ms(3),
                 expires_wall_ms: 4,
                 state,
                 counts: Counts { queued: 1, sent: 2, succeeded: 3, failed: 4, expired: 5, cancelled: 300 },

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{ConfigHash, DispatchId, Fence, NodeId};
 use ampora_raft::records::AuditRecord;
+use ampora_raft::time::DeadlineTime;
 use ampora_storage::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage::postgres::cursor::dispatch_key;
 use ampora_storage::postgres::envelopes::{FinishedDelivery, read_deliveries, write_deliveries};
@@ -40,7 +41,7 @@ fn audit_chain(count: u64) -> Vec<Arc<AuditRecord>> {
             seq,
             index: seq * 3,
             at_ms: 1_764_000_000_000 + seq / 2,
-            deadline_ms: seq,
+            deadline_time: DeadlineTime::from_ms(seq),
             actor: if seq % 2 == 0 { "admin".into() } else { "ann".into() },
             from: "127.0.0.1:5".into(),
             request_id: format!("r{seq}").into(),

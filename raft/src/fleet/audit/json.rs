@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 
 use crate::fleet::limits::{AUDIT_TEXT_BYTES_MAX, AUDIT_VALUE_BYTES_MAX};
 use crate::ids::BodyHash;
+use crate::time::DeadlineTime;
 
 /// A JSON value whose numbers are all integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,6 +115,12 @@ fn write_quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 impl From<bool> for Json {
     fn from(value: bool) -> Self {
         Self::Bool(value)
+    }
+}
+
+impl From<DeadlineTime> for Json {
+    fn from(time: DeadlineTime) -> Self {
+        time.as_ms().into()
     }
 }
 

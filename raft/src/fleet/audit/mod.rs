@@ -64,7 +64,7 @@ impl Fleet {
             seq: head.last,
             index: cx.index,
             at_ms: cx.wall_ms,
-            deadline_ms: cx.deadline_ms,
+            deadline_time: cx.deadline_time,
             actor,
             from,
             request_id: Arc::clone(cx.request_id),

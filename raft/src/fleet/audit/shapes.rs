@@ -114,7 +114,7 @@ impl From<&Action> for Json {
 impl From<&Token> for Json {
     fn from(token: &Token) -> Self {
         Self::object([
-            ("expires_at_ms", Self::or_null(token.expires_at_ms)),
+            ("expires_at_ms", Self::or_null(token.expires_at)),
             ("name", Self::from(&token.name)),
             ("role", Self::from(role_name(token.role))),
         ])
@@ -127,7 +127,7 @@ impl From<&EnrollmentToken> for Json {
         let labels = token.labels.iter();
         let labels = labels.map(|(key, value)| Self::object([("key", Self::from(key)), ("value", Self::from(value))]));
         Self::object([
-            ("expires_at_ms", Self::or_null(token.expires_at_ms)),
+            ("expires_at_ms", Self::or_null(token.expires_at)),
             ("labels", Self::List(labels.collect())),
             ("name", Self::from(&token.name)),
             ("uses", Self::or_null(token.uses)),
@@ -138,7 +138,7 @@ impl From<&EnrollmentToken> for Json {
 /// Omits the hash, which could be used to guess the secret.
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
-        Self::object([("expires_at_ms", Self::from(token.expires_ms)), ("uses", Self::from(token.uses))])
+        Self::object([("expires_at_ms", Self::from(token.expires_at)), ("uses", Self::from(token.uses))])
     }
 }
 

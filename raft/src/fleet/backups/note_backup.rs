@@ -50,6 +50,6 @@ impl Fleet {
     /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
     /// cluster was stopped.
     pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
-        (!self.last_backup.is_default()).then(|| self.deadline_ms(fleet_ms).saturating_sub(self.last_backup.taken_ms))
+        (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_ms).ms_since(self.last_backup.taken_at))
     }
 }

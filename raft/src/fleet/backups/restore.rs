@@ -79,8 +79,7 @@ impl Fleet {
             proposal: Proposal::Initialize(Initialize { lineage: restore.lineage }),
         };
         let no_address: Arc<str> = "".into();
-        let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);
-        let mut cx = Context::new(restore.index, time_ms, downtime_ms, &entry);
+        let mut cx = Context::new(restore.index, entry.time_ms, self.deadline_time(entry.time_ms), &entry);
         cx.by_operator(&no_address);
         let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", to_json(self.meta.lineage))]);

@@ -12,6 +12,7 @@ use crate::fleet::{Fleet, limit_reached};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::JoinToken;
+use crate::time::DeadlineTime;
 
 /// Creates a join token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +44,7 @@ impl Command for CreateJoinToken {
             return Err(Rejection::TokenExists(Arc::clone(&new_token.id)));
         }
         let is_full = fleet.join_tokens.len() >= JOIN_TOKENS_MAX;
-        let expired = is_full.then(|| fleet.oldest_expired(cx.deadline_ms)).flatten();
+        let expired = is_full.then(|| fleet.oldest_expired(cx.deadline_time)).flatten();
         if is_full && expired.is_none() {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
@@ -61,9 +62,9 @@ impl Command for CreateJoinToken {
 impl Fleet {
     /// Finds the expired token to remove when there are too many. Other expired tokens are kept, so that a node whose
     /// join response was lost can repeat the request.
-    fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
-        let expired = self.join_tokens().filter(|token| token.expires_ms <= now_ms);
-        let oldest = expired.min_by(|a, b| (a.expires_ms, &a.id).cmp(&(b.expires_ms, &b.id)));
+    fn oldest_expired(&self, now: DeadlineTime) -> Option<Arc<str>> {
+        let expired = self.join_tokens().filter(|token| token.expires_at <= now);
+        let oldest = expired.min_by(|a, b| (a.expires_at, &a.id).cmp(&(b.expires_at, &b.id)));
         oldest.map(|token| Arc::clone(&token.id))
     }
 }

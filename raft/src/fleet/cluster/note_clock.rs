@@ -12,6 +12,7 @@ use crate::fleet::sizes::NUMBER;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Downtime;
+use crate::time::DeadlineTime;
 
 /// Records how wall time relates to fleet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,8 +55,8 @@ impl Command for NoteClock {
 
 impl Fleet {
     /// Converts fleet time to deadline time, which determines when dispatches and tokens expire.
-    pub fn deadline_ms(&self, fleet_ms: u64) -> u64 {
-        fleet_ms.saturating_add(self.downtime.total_ms)
+    pub fn deadline_time(&self, fleet_ms: u64) -> DeadlineTime {
+        DeadlineTime::from_ms(fleet_ms) + self.downtime.total_ms
     }
 
     /// The total time without a leader, and the most recently recorded pair of wall time and fleet time.

@@ -57,7 +57,7 @@ impl Command for RedeemJoinToken {
         if let Some(node) = fleet.peer_with_key(&joiner.key) {
             return fleet.join_again(cx, node, joiner);
         }
-        if token.expires_ms <= cx.deadline_ms {
+        if token.expires_at <= cx.deadline_time {
             return Err(Rejection::JoinTokenExpired);
         }
         if token.redeemed.len() >= token.uses as usize {

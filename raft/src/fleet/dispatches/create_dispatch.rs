@@ -72,7 +72,7 @@ impl Command for CreateDispatch {
             requires: self.requires,
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
-            expires_at_ms: cx.deadline_ms.saturating_add(ttl_ms),
+            expires_at: cx.deadline_time + ttl_ms,
             expires_wall_ms: cx.wall_ms.saturating_add(ttl_ms),
             state,
             counts: Counts::default(),

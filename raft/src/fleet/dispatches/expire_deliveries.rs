@@ -41,7 +41,7 @@ impl Command for ExpireDeliveries {
         let limit = usize::from(self.limit).min(DELIVERIES_STEP);
         let mut expired = 0;
         while let Some((deadline, id)) = first(&fleet.derived.expiry) {
-            if deadline > cx.deadline_ms {
+            if deadline > cx.deadline_time {
                 break;
             }
             if expired >= limit || cx.rows_left() < ROWS_PER_EXPIRY {

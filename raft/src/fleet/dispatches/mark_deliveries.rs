@@ -100,7 +100,7 @@ impl Fleet {
         let owner_fence = self.fence_if_owner(proposer, mark);
         match (&delivery.state, &mark.to) {
             (DeliveryState::Queued, MarkTo::Sent { fence, hash }) => {
-                let is_before_deadline = self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
+                let is_before_deadline = self.dispatch(mark.dispatch)?.expires_at > cx.deadline_time;
                 let sender = (proposer.0, proposer.1, *fence);
                 (is_before_deadline && owner_fence == Some(*fence)).then(|| sent(delivery, cx, sender, *hash))
             }

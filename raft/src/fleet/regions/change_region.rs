@@ -239,7 +239,7 @@ fn accept_invitation(
     invitation: &mut Invitation,
     roster: &Roster,
 ) -> Result<(), RegionRejection> {
-    let is_expired = invitation.expires_ms <= cx.deadline_ms;
+    let is_expired = invitation.expires_at <= cx.deadline_time;
     match &invitation.roster {
         // The same cluster may accept again, because the first response may have been lost.
         Some(stored) if !is_expired && (stored.lineage, &stored.keys) == (roster.lineage, &roster.keys) => Ok(()),

@@ -7,6 +7,7 @@ use crate::outcome::Rejection;
 use crate::proposal::{DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
+use crate::time::DeadlineTime;
 
 /// Returns the audit record of an entry.
 fn written_record(applied: &Applied) -> Option<Arc<AuditRecord>> {
@@ -50,7 +51,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
         seq: 2,
         index: 2,
         at_ms: 1_000_009,
-        deadline_ms: 9,
+        deadline_time: DeadlineTime::from_ms(9),
         actor: "somebody".into(),
         from: "192.0.2.7".into(),
         request_id: "request".into(),
@@ -98,7 +99,7 @@ fn the_digest_of_a_record_never_changes() {
         seq: 3,
         index: 14,
         at_ms: 1_700_000_000_000,
-        deadline_ms: 159,
+        deadline_time: DeadlineTime::from_ms(159),
         actor: "ann".into(),
         from: "192.0.2.7".into(),
         request_id: "r-1".into(),
@@ -155,7 +156,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         role: Role::Operator,
         hash: [0xab; 32],
         created_ms: 1,
-        expires_at_ms: Some(2),
+        expires_at: Some(DeadlineTime::from_ms(2)),
         expires_wall_ms: None,
         created_by: None,
     };

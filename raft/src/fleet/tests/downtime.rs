@@ -46,7 +46,7 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     let Outcome::Dispatch(created) = log.outcome(restart_request(1)) else {
         panic!("refused");
     };
-    assert_eq!(created.expires_at_ms, 5_000 + 2 * HOUR_MS);
+    assert_eq!(created.expires_at.as_ms(), 5_000 + 2 * HOUR_MS);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::proposal::{
     CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize, SweepTokens,
 };
 use crate::records::{EnrollmentToken, Role, Token};
+use crate::time::DeadlineTime;
 
 const LIMITS: EnrollmentLimits = EnrollmentLimits { agents: 250_000, per_token: None };
 
@@ -24,7 +25,7 @@ fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentT
         name: "edge".into(),
         hash: [id.as_bytes()[0]; 32],
         uses,
-        expires_at_ms,
+        expires_at: expires_at_ms.map(DeadlineTime::from_ms),
         expires_wall_ms: None,
         labels: labels(&[("env", id)]),
         created_ms: 1,
@@ -108,7 +109,7 @@ fn enrollment_respects_the_agent_limits_of_the_cluster_and_the_token() {
     let second = log.apply_batch(vec![enroll_limited(2), enroll_limited(1)]);
     assert_eq!(second, [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]);
     let one_agent = EnrollmentLimits { agents: 1, per_token: None };
-    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, one_agent);
+    let check = |n| log.fleet.check_enrollment(uid(n), "a", DeadlineTime::from_ms(0), one_agent);
     assert_eq!(check(1), EnrollmentCheck::Enrolled);
     assert_eq!(check(2), EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit));
 }
@@ -121,7 +122,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
     let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
-    let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
+    let mut cx = crate::fleet::context::Context::new(99, 0, DeadlineTime::from_ms(0), &entry);
     for n in [1, 2] {
         log.fleet.remove_agent(&mut cx, uid(n));
     }
@@ -150,7 +151,7 @@ fn a_change_of_uid_moves_the_enrollment() {
     log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
     let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
-    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
+    let check = |n| log.fleet.check_enrollment(uid(n), "a", DeadlineTime::from_ms(0), LIMITS);
     assert_eq!(check(2), EnrollmentCheck::Enrolled);
     assert_eq!(check(1), EnrollmentCheck::Refused(EnrollmentRefusal::Spent));
 }
@@ -166,10 +167,10 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
     }
     let revoked = log.revoke("a");
     assert!(revoked.dirty.len() <= ROWS_MAX, "{}", revoked.dirty.len());
-    let check = log.fleet.check_enrollment(uid(3_001), "a", 0, LIMITS);
+    let check = log.fleet.check_enrollment(uid(3_001), "a", DeadlineTime::from_ms(0), LIMITS);
     assert_eq!(check, EnrollmentCheck::Refused(EnrollmentRefusal::Revoked));
     let mut sweeps = 0;
-    while log.fleet.has_tokens_to_sweep(0) {
+    while log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(0)) {
         let swept = log.apply(Proposal::SweepTokens(SweepTokens { limit: u16::MAX }));
         assert!((1..=2 * SWEEP_STEP + 1).contains(&swept.dirty.len()));
         sweeps += 1;
@@ -206,7 +207,7 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             role,
             hash: [id.as_bytes()[0]; 32],
             created_ms: 5,
-            expires_at_ms,
+            expires_at: expires_at_ms.map(DeadlineTime::from_ms),
             expires_wall_ms: None,
             created_by: None,
         },
@@ -230,7 +231,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
     assert_eq!(log.fleet.token_with_id("v").unwrap().created_by.as_deref(), Some("somebody"));
-    assert!(log.fleet.has_tokens_to_sweep(100));
+    assert!(log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(100)));
     log.outcome(Proposal::SweepTokens(SweepTokens { limit: 100 }));
     let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
     assert_eq!(remaining, ["a"]);
@@ -258,7 +259,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
     let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
-    let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
+    let mut cx = crate::fleet::context::Context::new(99, 0, DeadlineTime::from_ms(0), &entry);
     log.fleet.put_agent(&mut cx, record);
     log.revoke("a");
     assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);
@@ -302,7 +303,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let proposal = set_labels(1, &[("team", "core")]);
     assert_eq!(log.outcome(proposal), Outcome::Done);
     log.revoke("a");
-    assert!(!log.fleet.has_tokens_to_sweep(0), "nothing is left to do");
+    assert!(!log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(0)), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);
     assert_eq!(log.server_labels(1), before, "revoking keeps the labels");
     assert_eq!(log.fleet.token_labels(uid(1)), []);

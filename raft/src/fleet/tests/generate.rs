@@ -21,6 +21,7 @@ use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
     PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Token,
 };
+use crate::time::DeadlineTime;
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
 fn number() -> impl Strategy<Value = u64> {
@@ -282,8 +283,8 @@ fn nodes() -> impl Strategy<Value = Proposal> {
             Proposal::NoteSnapshot(NoteSnapshot { id, step: SnapshotStep::Take })
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
-            |(id, name, role, hash, expires_at_ms)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms, expires_wall_ms: None, created_by: None },
+            |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
+                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at: expires_at.map(DeadlineTime::from_ms), expires_wall_ms: None, created_by: None },
             })
         ),
     ]
@@ -322,25 +323,24 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     let labels = vec((text(), text()), 0..3);
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
-            |(id, name, role, hash, expires_at_ms)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms, expires_wall_ms: None, created_by: None },
+            |(id, name, role, hash, expires_at)| Proposal::CreateToken(CreateToken {
+                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at: expires_at.map(DeadlineTime::from_ms), expires_wall_ms: None, created_by: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
             let hash = [hash; 32];
-            let session = expiry.map(|expires_at_ms| BrowserSession { hash, expires_at_ms });
+            let session = expiry.map(DeadlineTime::from_ms).map(|expires_at| BrowserSession { hash, expires_at });
             let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
             Proposal::ChangeBrowserSessions(ChangeBrowserSessions {token: id.into(), change})
         }),
         2 => "[ab]".prop_map(|id| Proposal::DeleteToken(DeleteToken { id: id.into() })),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
-            |(id, uses, expires_at_ms, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            |(id, uses, expires_at, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
                 token: EnrollmentToken {
                     hash: [id.as_bytes()[0]; 32],
                     id: id.into(),
                     name: "edge".into(),
-                    uses,
-                    expires_at_ms,
+                    uses, expires_at: expires_at.map(DeadlineTime::from_ms),
                     expires_wall_ms: None,
                     labels,
                     created_ms: 5,

@@ -8,6 +8,7 @@ use crate::fleet::Restore;
 use crate::outcome::{RegionRejection, Rejection};
 use crate::proposal::{ChangeRegion, Initialize, ProposerKind, RegionStep};
 use crate::records::{Grant, Invitation, Region, Regions, Roster};
+use crate::time::DeadlineTime;
 
 const EXPIRES_MS: u64 = 1_000;
 
@@ -18,7 +19,7 @@ fn roster(lineage: u128, index: u64, key: u8) -> Roster {
 fn invite(token: u8) -> RegionStep {
     RegionStep::Invite(Invitation {
         hash: [token; 32],
-        expires_ms: EXPIRES_MS,
+        expires_at: DeadlineTime::from_ms(EXPIRES_MS),
         grant: Grant::Read,
         selector: None,
         max_affected: None,

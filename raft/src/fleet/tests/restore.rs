@@ -137,7 +137,7 @@ fn tokens_created_by_other_nodes_are_removed() {
                 role: Role::Admin,
                 hash: [n; 32],
                 created_ms: 1,
-                expires_at_ms: None,
+                expires_at: None,
                 expires_wall_ms: None,
                 created_by: None,
             },

@@ -23,7 +23,7 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             name: id.into(),
             hash: [id.as_bytes()[0]; 32],
             uses: None,
-            expires_at_ms: None,
+            expires_at: None,
             expires_wall_ms: None,
             labels: if token_has_label { labels } else { vec![] },
             created_ms: 1,

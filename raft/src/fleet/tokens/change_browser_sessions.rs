@@ -41,7 +41,7 @@ impl Command for ChangeBrowserSessions {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
         let before = fleet.browser_sessions(id).cloned().unwrap_or_default();
-        let Some(after) = before.with_change(change, cx.deadline_ms) else {
+        let Some(after) = before.with_change(change, cx.deadline_time) else {
             return Ok(Outcome::Done);
         };
         let action = match change {

@@ -40,10 +40,10 @@ impl Command for DeleteToken {
         let id = &self.id;
         let token = fleet.tokens.get(id).cloned();
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
-        let outlasts = |other: &Token| match (other.expires_at_ms, token.expires_at_ms) {
+        let outlasts = |other: &Token| match (other.expires_at, token.expires_at) {
             (None, _) => true,
             (Some(_), None) => false,
-            (Some(other), Some(own)) => other >= own && cx.deadline_ms < other,
+            (Some(other), Some(own)) => other >= own && cx.deadline_time < other,
         };
         let is_replacement = |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
         if token.role == Role::Admin && !fleet.tokens().any(|other| is_replacement(other)) {

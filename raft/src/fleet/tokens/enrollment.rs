@@ -14,6 +14,7 @@ use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
 use crate::records::{Enrollment, EnrollmentToken};
+use crate::time::DeadlineTime;
 
 /// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.
@@ -40,12 +41,12 @@ pub enum EnrollmentCheck {
 }
 
 impl Fleet {
-    /// Checks whether an agent can use the token with this id at deadline time `now_ms`.
+    /// Checks whether an agent can use the token with this id at the time `now`.
     pub fn check_enrollment(
         &self,
         agent: InstanceUid,
         token: &str,
-        now_ms: u64,
+        now: DeadlineTime,
         limits: EnrollmentLimits,
     ) -> EnrollmentCheck {
         let refused = EnrollmentCheck::Refused;
@@ -73,7 +74,7 @@ impl Fleet {
         if is_same_token {
             return EnrollmentCheck::Eligible;
         }
-        if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
+        if token.expires_at.is_some_and(|at| at <= now) {
             return refused(EnrollmentRefusal::Expired);
         }
         let used = self.enrolled_agent_count(&token.id);

@@ -8,6 +8,7 @@ use crate::fleet::sizes::NUMBER;
 use crate::fleet::{Fleet, first};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
+use crate::time::DeadlineTime;
 
 /// The number of rows that change when one token is removed: the token, its note and its browser sessions.
 const TOKEN_ROWS: usize = 3;
@@ -36,7 +37,7 @@ impl Command for SweepTokens {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         let limit = usize::from(self.limit).min(SWEEP_STEP);
         for _ in 0..limit {
-            let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_ms);
+            let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_time);
             let token = due.and_then(|(_, id)| fleet.tokens.get(&id).cloned());
             let Some(token) = token.filter(|_| cx.rows_left() >= TOKEN_ROWS) else {
                 break;
@@ -49,8 +50,8 @@ impl Command for SweepTokens {
 }
 
 impl Fleet {
-    /// Returns `true` if a sweep at deadline time `now_ms` would remove something.
-    pub fn has_tokens_to_sweep(&self, now_ms: u64) -> bool {
-        first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now_ms) || self.has_orphans()
+    /// Returns `true` if a sweep at the time `now` would remove something.
+    pub fn has_tokens_to_sweep(&self, now: DeadlineTime) -> bool {
+        first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now) || self.has_orphans()
     }
 }

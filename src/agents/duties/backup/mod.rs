@@ -117,7 +117,7 @@ impl BackupDuty {
         let name = format!("{prefix}{:012}_{time}{SUFFIX}", view.applied_index);
         let record = LastBackup {
             index: view.applied_index,
-            taken_ms: view.fleet.deadline_ms(server.consensus.fleet_time_ms()),
+            taken_at: view.fleet.deadline_time(server.consensus.fleet_time_ms()),
         };
         let header = Header::new(name.clone(), &view.fleet, record.index, server.proposer.node, wall_ms);
         let duty = self.clone();

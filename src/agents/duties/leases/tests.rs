@@ -86,7 +86,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         // The clock stands still at the end of the delay.
         until(|| holders.nodes() == [2, 1]).await;
         // The previous holder is fenced regardless of its clock.
-        let fence = old_lease.fence.unwrap();
+        let fence = old_lease.fence;
         let stale_proposal = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
         let outcome = nodes.propose(stale_proposal).await;
         assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));

@@ -8,6 +8,7 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::AUDIT_TRIM_MAX;
 use ampora_raft::proposal::{Proposal, TrimAudit};
 use ampora_raft::records::AuditRecord;
+use ampora_raft::time::DeadlineTime;
 
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
@@ -53,15 +54,16 @@ async fn next_expired(
     // Records stay until they are exported to Postgres, regardless of age.
     let last = (first..=last).rfind(|seq| export_progress.may_delete_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
-    let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
-    let count = count_expired(&records, now_ms.saturating_sub(retention_ms));
+    let now = view.fleet.deadline_time(consensus.fleet_time_ms());
+    let count = count_expired(&records, now - retention_ms);
     (count > 0).then_some((first, count))
 }
 
-/// Counts the leading records older than `before_ms`. Record times never decrease, so an unreadable record counts as
+/// Counts the leading records older than `before`. Record times never decrease, so an unreadable record counts as
 /// expired if a later record has expired.
-fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
-    let is_expired = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
+fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before: DeadlineTime) -> u16 {
+    let is_expired =
+        |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_time < before);
     let last_expired = records.iter().rposition(is_expired);
     last_expired.map_or(0, |at| u16::try_from(at + 1).unwrap_or(AUDIT_TRIM_MAX))
 }

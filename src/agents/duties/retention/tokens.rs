@@ -6,7 +6,7 @@ use ampora_raft::fleet::limits::SWEEP_STEP;
 use ampora_raft::proposal::{Proposal, SweepTokens};
 
 use crate::duties::leases::LeaseGuard;
-use crate::enrollment::deadline_ms;
+use crate::enrollment::deadline_time;
 
 /// The interval between two checks for expired tokens.
 const SWEEP_PERIOD: Duration = Duration::from_secs(60);
@@ -27,10 +27,7 @@ pub async fn perform(lease: LeaseGuard) {
 /// Removes tokens until none is due. Each entry removes at least one record, so the loop ends.
 async fn sweep(lease: &LeaseGuard) {
     let server = lease.server();
-    let has_work = || {
-        let now_ms = deadline_ms(server);
-        server.consensus.view().fleet.has_tokens_to_sweep(now_ms)
-    };
+    let has_work = || server.consensus.view().fleet.has_tokens_to_sweep(deadline_time(server));
     while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
         let proposal = Proposal::SweepTokens(SweepTokens { limit });

@@ -158,8 +158,8 @@ pub(crate) fn token_with_id(api: &Api, id: &str) -> Option<Arc<Token>> {
 }
 
 fn is_unexpired(api: &Api, view: &View, token: &Token) -> bool {
-    let now_ms = view.fleet.deadline_ms(api.backend.now().fleet_ms);
-    token.expires_at_ms.is_none_or(|at| now_ms < at)
+    let now = view.fleet.deadline_time(api.backend.now().fleet_ms);
+    token.expires_at.is_none_or(|at| now < at)
 }
 
 /// Checks that a caller may use a route.

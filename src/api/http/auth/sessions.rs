@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ampora_raft::proposal::{ChangeBrowserSessions, Origin, Proposal};
 use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
+use ampora_raft::time::DeadlineTime;
 use parking_lot::Mutex;
 
 use crate::Api;
@@ -34,12 +35,13 @@ pub(crate) struct Author {
 impl SessionScope {
     /// Returns the current time on the clock that decides when sessions of this scope expire.
     ///
-    /// The replicated clock does not advance without a leader, so sessions stored on this node use boot time.
-    pub(crate) fn now_ms(self, api: &Api) -> u64 {
+    /// The replicated clock does not advance without a leader, so boot time takes its place for the sessions that
+    /// are stored on this node. Times of different scopes must not be compared.
+    pub(crate) fn now(self, api: &Api) -> DeadlineTime {
         let now = api.backend.now();
         match self {
-            SessionScope::Cluster => api.backend.view().fleet.deadline_ms(now.fleet_ms),
-            SessionScope::Node => now.boot_ms,
+            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_ms),
+            SessionScope::Node => DeadlineTime::from_ms(now.boot_ms),
         }
     }
 
@@ -62,11 +64,11 @@ impl SessionScope {
     ) -> Result<u64, ProposeError> {
         let token = &author.token;
         if self == SessionScope::Node {
-            let (fleet, now_ms) = (api.backend.view().fleet, self.now_ms(api));
+            let (fleet, now) = (api.backend.view().fleet, self.now(api));
             let mut by_token = api.local_sessions.lock();
             by_token.retain(|hash, _| fleet.token(hash).is_some());
             let sessions = by_token.entry(token.hash).or_default();
-            if let Some(changed) = sessions.with_change(change, now_ms) {
+            if let Some(changed) = sessions.with_change(change, now) {
                 *sessions = Arc::new(changed);
             }
             return Ok(0);

@@ -71,8 +71,8 @@ impl Ticket {
     /// Returns the user of the session, unless it has ended.
     pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
         let (token, scope, hash) = (self.token(api)?, self.scope(), self.hash());
-        let now_ms = scope.now_ms(api);
-        let left_ms = scope.sessions(api, &token)?.session(&hash, now_ms)?.expires_at_ms - now_ms;
+        let now = scope.now(api);
+        let left_ms = scope.sessions(api, &token)?.session(&hash, now)?.expires_at.ms_since(now);
         Some(Caller {
             role: match scope {
                 SessionScope::Cluster => token.role,

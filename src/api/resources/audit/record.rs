@@ -15,7 +15,7 @@ pub(super) fn describe(record: &AuditRecord) -> AuditItem {
         at: rfc3339(record.at_ms),
         at_ms: record.at_ms,
         before: parse_state(&record.before),
-        deadline_ms: record.deadline_ms,
+        deadline_ms: record.deadline_time.as_ms(),
         from: record.from.clone(),
         hash: hex::encode(record.hash),
         index: record.index,

@@ -2,6 +2,7 @@
 
 use ampora_raft::proposal::{NoteClock, Proposal, TrimAudit};
 use ampora_raft::records::{AgentUpdate, Health, Role};
+use ampora_raft::time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -221,7 +222,7 @@ async fn downtime_counts_toward_token_expiry() {
     // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
     let new_leader = |wall_ms| Proposal::NoteClock(NoteClock { begins: true, wall_ms });
     app.apply(new_leader(WALL_MS));
-    app.add_token("short", Role::Viewer, Some(5_000 + HOUR_MS));
+    app.add_token("short", Role::Viewer, Some(DeadlineTime::from_ms(5_000 + HOUR_MS)));
     let request = || app.request(Method::GET, "/api/v1/groups").role("short").send();
     assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);

@@ -87,7 +87,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         id: id.clone(),
         hash,
         uses,
-        expires_ms: view.fleet.deadline_ms(now.fleet_ms) + ttl_ms,
+        expires_at: view.fleet.deadline_time(now.fleet_ms) + ttl_ms,
         created_ms: now.wall_ms,
         created_by: Arc::from(""),
         redeemed: Vec::new(),

@@ -61,16 +61,15 @@ async fn delete(
 }
 
 fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
-    let now_deadline_ms = view.fleet.deadline_ms(now.fleet_ms);
+    let deadline_time = view.fleet.deadline_time(now.fleet_ms);
     let is_spent = token.redeemed.len() >= token.uses as usize;
     JoinTokenSummary {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
-        // The expiry is stored on the cluster's own clock (deadline time). Convert it to the time of day.
-        expires_at: rfc3339((now.wall_ms + token.expires_ms).saturating_sub(now_deadline_ms)),
+        expires_at: rfc3339(token.expires_at.to_wall_ms(deadline_time, now.wall_ms)),
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),
-        state: match token.expires_ms <= now_deadline_ms {
+        state: match token.expires_at <= deadline_time {
             true => JoinTokenState::Expired,
             false if is_spent => JoinTokenState::Spent,
             false => JoinTokenState::Active,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
+use ampora_raft::time::DeadlineTime;
 use ampora_rest::session::{
     self as rest, Authentication, CREATE_LOGIN_LINK, SHOW_SESSION, SIGN_IN, SIGN_OUT, Session, SignIn,
 };
@@ -112,8 +113,7 @@ async fn sign_in_with_token(
         return Ok(None);
     };
     let lifetime_ms = session_lifetime_ms(api, &token);
-    let make_change =
-        |hash, now_ms| BrowserChange::SignIn(BrowserSession { hash, expires_at_ms: now_ms + lifetime_ms });
+    let make_change = |hash, now| BrowserChange::SignIn(BrowserSession { hash, expires_at: now + lifetime_ms });
     issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change).await.map(Some)
 }
 
@@ -132,7 +132,7 @@ async fn sign_in_with_code(
     // Check the code locally first, so that guessed codes cause no writes to the Raft log.
     let has_link = |token: &Arc<Token>| {
         let sessions = scope.sessions(api, token).unwrap_or_default();
-        sessions.link(&link_hash, scope.now_ms(api)).is_some()
+        sessions.link(&link_hash, scope.now(api)).is_some()
     };
     let Some(token) = code.token(api).filter(has_link) else {
         return Ok(None);
@@ -177,11 +177,11 @@ async fn create_link(
     };
     let token = auth::token_with_id(&api, &caller.token).ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
     let left_ms = left_ms.min(session_lifetime_ms(&api, &token));
-    let make_change = |hash, now_ms| {
+    let make_change = |hash, now| {
         BrowserChange::CreateLink(LoginLink {
             hash,
-            expires_at_ms: now_ms + LINK_LIFETIME_MS,
-            session_expires_at_ms: now_ms + left_ms,
+            expires_at: now + LINK_LIFETIME_MS,
+            session_expires_at: now + left_ms,
         })
     };
     let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
@@ -203,11 +203,11 @@ async fn issue_ticket(
     api: &Api,
     author: &Author,
     scope: SessionScope,
-    make_change: impl Fn([u8; 32], u64) -> BrowserChange,
+    make_change: impl Fn([u8; 32], DeadlineTime) -> BrowserChange,
 ) -> Result<Ticket, Problem> {
     let store = |scope: SessionScope| {
         let mut ticket = Ticket::new(api, &author.token);
-        let change = make_change(ticket.hash(), scope.now_ms(api));
+        let change = make_change(ticket.hash(), scope.now(api));
         async move {
             ticket.log_index = scope.store_change(api, author, change).await?;
             Ok(ticket)
@@ -224,8 +224,8 @@ async fn issue_ticket(
 
 /// Returns how long a new session of a token lasts.
 fn session_lifetime_ms(api: &Api, token: &Token) -> u64 {
-    let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
-    SESSION_LIFETIME_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
+    let left_ms = token.expires_at.map(|at| at.ms_since(SessionScope::Cluster.now(api)));
+    left_ms.map_or(SESSION_LIFETIME_MS, |left_ms| left_ms.min(SESSION_LIFETIME_MS))
 }
 
 fn describe_session(api: &Api, caller: &Caller) -> Session {

@@ -2,6 +2,7 @@
 
 use ampora_raft::proposal::{DeleteToken, Proposal};
 use ampora_raft::records::Role;
+use ampora_raft::time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -66,7 +67,7 @@ async fn a_session_has_the_role_of_its_token_until_the_user_signs_out() {
 #[tokio::test]
 async fn a_session_ends_after_twelve_hours_or_with_its_token() {
     let app = TestApp::new();
-    app.add_token("brief", Role::Viewer, Some(6_000));
+    app.add_token("brief", Role::Viewer, Some(DeadlineTime::from_ms(6_000)));
     let brief = sign_in(&app, "brief").await;
     let revoked = sign_in(&app, "viewer").await;
     let replaced = sign_in(&app, "operator").await;

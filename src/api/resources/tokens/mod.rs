@@ -7,6 +7,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateToken, DeleteToken, Proposal};
 use ampora_raft::records::Token;
+use ampora_raft::time::DeadlineTime;
 use ampora_rest::paging::PageQuery;
 use ampora_rest::tokens::{self as rest, CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, TokenList};
 use axum::Json;
@@ -66,7 +67,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
             .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))?,
         hash: secrets::hash(&secret),
         created_ms: now.wall_ms,
-        expires_at_ms: expiry.deadline_ms,
+        expires_at: expiry.deadline_time,
         expires_wall_ms: expiry.wall_ms,
         created_by: None,
     };
@@ -98,8 +99,8 @@ async fn delete(
 
 /// The expiry of a token. Both fields are `None` if the token does not expire.
 pub(crate) struct TokenExpiry {
-    /// The expiry that is enforced. It is in *deadline time*: the replicated time plus the periods without a leader.
-    pub(crate) deadline_ms: Option<u64>,
+    /// The expiry that is enforced.
+    pub(crate) deadline_time: Option<DeadlineTime>,
     /// The expiry that is displayed, in wall time.
     pub(crate) wall_ms: Option<u64>,
 }
@@ -112,7 +113,7 @@ impl TokenExpiry {
     /// Returns 422 if `ttl_seconds` is out of range.
     pub(crate) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<TokenExpiry, Problem> {
         let Some(seconds) = ttl_seconds else {
-            return Ok(TokenExpiry { deadline_ms: None, wall_ms: None });
+            return Ok(TokenExpiry { deadline_time: None, wall_ms: None });
         };
         if !(1..=TTL_SECONDS_MAX).contains(&seconds) {
             return Err(Problem::at(
@@ -122,7 +123,7 @@ impl TokenExpiry {
             ));
         }
         Ok(TokenExpiry {
-            deadline_ms: Some(view.fleet.deadline_ms(now.fleet_ms) + seconds * 1_000),
+            deadline_time: Some(view.fleet.deadline_time(now.fleet_ms) + seconds * 1_000),
             wall_ms: Some(now.wall_ms + seconds * 1_000),
         })
     }
@@ -146,11 +147,11 @@ pub(crate) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
-    let expired = token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
+    let deadline_time = view.fleet.deadline_time(now.fleet_ms);
+    let expired = token.expires_at.is_some_and(|at| at <= deadline_time);
     let sessions = view.fleet.browser_sessions(&token.id);
-    let now_ms = view.fleet.deadline_ms(now.fleet_ms);
     rest::Token {
-        browser_sessions: sessions.map_or(0, |stored| stored.active(now_ms).count()),
+        browser_sessions: sessions.map_or(0, |stored| stored.active(deadline_time).count()),
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
         expired,

@@ -1,6 +1,7 @@
 //! Tests of API tokens and enrollment tokens.
 
 use ampora_raft::records::Role;
+use ampora_raft::time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -72,7 +73,7 @@ async fn last_admin_token_cannot_be_revoked() {
     let delete = |id: &str| app.as_admin(Method::DELETE, &format!("/tokens/{id}")).send();
     delete("admin").await.problem(409, "last_admin_token");
     // This admin token has already expired, because the test clock starts at 5000 ms.
-    app.add_token("short", Role::Admin, Some(5_000));
+    app.add_token("short", Role::Admin, Some(DeadlineTime::from_ms(5_000)));
     delete("admin").await.problem(409, "last_admin_token");
     app.add_token("other", Role::Admin, None);
     assert_eq!(delete("admin").await.status, 204);

@@ -5,6 +5,7 @@
 use std::io::Write;
 
 use ampora_raft::records::AuditRecord;
+use ampora_raft::time::DeadlineTime;
 use ampora_rest::audit::{AuditItem, AuditQuery, LIST_AUDIT};
 use serde_json::Value;
 
@@ -104,7 +105,7 @@ fn parse_record(item: &AuditItem) -> Option<AuditRecord> {
         seq: record.seq,
         index: record.index,
         at_ms: record.at_ms,
-        deadline_ms: record.deadline_ms,
+        deadline_time: DeadlineTime::from_ms(record.deadline_ms),
         actor: record.actor.clone(),
         from: record.from.clone(),
         request_id: record.request_id.clone(),
@@ -132,7 +133,7 @@ mod tests {
             seq,
             index: 9,
             at_ms: 1_700_000_000_000,
-            deadline_ms: u64::MAX,
+            deadline_time: DeadlineTime::from_ms(u64::MAX),
             actor: "ann".into(),
             from: "192.0.2.7".into(),
             request_id: "r".into(),
@@ -146,7 +147,8 @@ mod tests {
         record.hash = record.digest();
         json!({
             "seq": seq, "index": 9, "at": "2023-11-14T22:13:20.000Z", "at_ms": record.at_ms,
-            "deadline_ms": record.deadline_ms, "actor": "ann", "from": "192.0.2.7", "request_id": "r", "token_id": null,
+            "deadline_ms": record.deadline_time.as_ms(), "actor": "ann", "from": "192.0.2.7", "request_id": "r",
+            "token_id": null,
             "action": "group.put", "target": "é\u{7f}\"", "before": null,
             "after": serde_json::from_str::<Value>(after).unwrap(),
             "previous": hex::encode(previous), "hash": hex::encode(record.hash),

@@ -7,6 +7,7 @@ use ampora_raft::proposal::{
     SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use ampora_raft::records::{JoinToken, MemberRole, Peer};
+use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 
 use super::entry;
@@ -20,7 +21,7 @@ pub(crate) fn join_token() -> JoinToken {
         id: "id".into(),
         hash: [8; 32],
         uses: 3,
-        expires_ms: 300,
+        expires_at: DeadlineTime::from_ms(300),
         created_ms: 70_000,
         created_by: "admin".into(),
         redeemed: vec![([9; 32], NodeId(2)), ([10; 32], NodeId(300))],

@@ -5,12 +5,17 @@ use std::sync::Arc;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
+use ampora_raft::time::DeadlineTime;
 
 use crate::proposals::{enrollment_token, token, uid};
 
 pub(crate) const BROWSER_CHANGES: [BrowserChange; 4] = [
-    BrowserChange::SignIn(BrowserSession { hash: [1; 32], expires_at_ms: 2 }),
-    BrowserChange::CreateLink(LoginLink { hash: [3; 32], expires_at_ms: 4, session_expires_at_ms: 5 }),
+    BrowserChange::SignIn(BrowserSession { hash: [1; 32], expires_at: DeadlineTime::from_ms(2) }),
+    BrowserChange::CreateLink(LoginLink {
+        hash: [3; 32],
+        expires_at: DeadlineTime::from_ms(4),
+        session_expires_at: DeadlineTime::from_ms(5),
+    }),
     BrowserChange::RedeemLink { link: [6; 32], session: [7; 32] },
     BrowserChange::SignOut([8; 32]),
 ];
@@ -46,9 +51,9 @@ pub(super) fn rows() -> Vec<Row> {
         labels: vec![("env".into(), "prod".into())],
         enrolled_ms: 7,
     })));
-    let sessions = BROWSER_CHANGES[..2]
-        .iter()
-        .try_fold(BrowserSessions::default(), |sessions, change| sessions.with_change(*change, 0));
+    let sessions = BROWSER_CHANGES[..2].iter().try_fold(BrowserSessions::default(), |sessions, change| {
+        sessions.with_change(*change, DeadlineTime::from_ms(0))
+    });
     rows.extend(sessions.map(Arc::new).map(Row::BrowserSessions));
     rows
 }

@@ -1,6 +1,7 @@
 //! A sample audit record.
 
 use super::{Arc, AuditRecord};
+use ampora_raft::time::DeadlineTime;
 
 /// Returns a record whose actor, client address, request ID and target are each `bytes` long.
 pub(super) fn record(bytes: usize) -> AuditRecord {
@@ -9,7 +10,7 @@ pub(super) fn record(bytes: usize) -> AuditRecord {
         seq: 300,
         index: 1_000_000,
         at_ms: 1_700_000_000_000,
-        deadline_ms: 5_000,
+        deadline_time: DeadlineTime::from_ms(5_000),
         actor: text.clone(),
         from: text.clone(),
         request_id: text.clone(),

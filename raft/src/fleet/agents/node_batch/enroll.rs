@@ -29,7 +29,7 @@ impl Fleet {
         per_token_max: Option<u32>,
     ) -> OpOutcome {
         let limits = EnrollmentLimits { agents: owner.agents_max, per_token: per_token_max };
-        match self.check_enrollment(agent, token_id, cx.deadline_ms, limits) {
+        match self.check_enrollment(agent, token_id, cx.deadline_time, limits) {
             EnrollmentCheck::Enrolled => return OpOutcome::Done,
             EnrollmentCheck::Refused(refusal) => return OpOutcome::NotEnrolled(refusal),
             EnrollmentCheck::Eligible => {}

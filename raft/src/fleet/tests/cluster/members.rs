@@ -151,7 +151,7 @@ fn removing_a_node_removes_its_token() {
                 role: Role::Admin,
                 hash: [u8::try_from(node.0).unwrap(); 32],
                 created_ms: 5,
-                expires_at_ms: None,
+                expires_at: None,
                 expires_wall_ms: None,
                 created_by: None,
             },

@@ -11,6 +11,7 @@ use crate::fleet::FEATURE_LEVEL;
 use crate::outcome::Rejection;
 use crate::proposal::{AcquireLease, Tick};
 use crate::records::{JoinToken, Peer};
+use crate::time::DeadlineTime;
 
 /// The duration of a liveness lease, in milliseconds.
 const TTL_MS: u64 = 10_000;
@@ -70,7 +71,7 @@ fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
         id: id.into(),
         hash: [id.as_bytes()[0]; 32],
         uses,
-        expires_ms,
+        expires_at: DeadlineTime::from_ms(expires_ms),
         created_ms: 3,
         created_by: "".into(),
         redeemed: Vec::new(),

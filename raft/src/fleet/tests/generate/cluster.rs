@@ -10,6 +10,7 @@ use crate::proposal::{
     PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use crate::records::{JoinToken, MemberRole, Peer};
+use crate::time::DeadlineTime;
 
 fn node() -> impl Strategy<Value = NodeId> {
     (1..5_u64).prop_map(NodeId)
@@ -44,7 +45,7 @@ fn create_join_token() -> impl Strategy<Value = Proposal> {
                 hash: [id.as_bytes()[0]; 32],
                 id: id.into(),
                 uses,
-                expires_ms,
+                expires_at: DeadlineTime::from_ms(expires_ms),
                 created_ms: 5,
                 created_by: "".into(),
                 redeemed: vec![([9; 32], NodeId(9))],

@@ -10,7 +10,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Assign, PutGroup, TrimAudit};
 use ampora_raft::selector::Selector;
-use ampora_raft::time::Clock;
+use ampora_raft::time::{Clock, DeadlineTime};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -148,20 +148,20 @@ fn downtime_counts_toward_deadlines() {
     run(async {
         let kv = CrashKv::default();
         let after_hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;
-        let deadline_time_ms = |consensus: &Consensus| {
+        let deadline_time = |consensus: &Consensus| {
             let view = consensus.view();
-            view.fleet.deadline_ms(view.fleet.meta().time_ms)
+            view.fleet.deadline_time(view.fleet.meta().time_ms)
         };
         let first = start(&kv, after_hours(5)).await;
-        let before = deadline_time_ms(&first);
+        let before = deadline_time(&first);
         first.shutdown().await;
         let second = start(&kv, after_hours(6)).await;
-        let elapsed_ms = deadline_time_ms(&second) - before;
+        let elapsed_ms = deadline_time(&second).ms_since(before);
         assert!((3_600_000..3_600_500).contains(&elapsed_ms), "{elapsed_ms}");
         second.shutdown().await;
         // The wall clock has gone backward.
         let third = start(&kv, after_hours(1)).await;
-        let elapsed_ms = deadline_time_ms(&third) - before;
+        let elapsed_ms = deadline_time(&third).ms_since(before);
         assert!((3_600_000..3_601_000).contains(&elapsed_ms), "{elapsed_ms}");
         third.shutdown().await;
     });
@@ -174,7 +174,7 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
             seq: 1,
             index: 1,
             at_ms: 1,
-            deadline_ms,
+            deadline_time: DeadlineTime::from_ms(deadline_ms),
             actor: "a".into(),
             from: "".into(),
             request_id: "".into(),
@@ -188,8 +188,9 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
         Ok(Some(Arc::new(record)))
     };
     let damaged = || Err(io::Error::other("damaged"));
-    assert_eq!(count_expired(&[], 100), 0);
-    assert_eq!(count_expired(&[record(99), record(100)], 100), 1);
-    assert_eq!(count_expired(&[damaged(), Ok(None), record(99), damaged()], 100), 3);
-    assert_eq!(count_expired(&[damaged(), record(100)], 100), 0);
+    let cutoff = DeadlineTime::from_ms(100);
+    assert_eq!(count_expired(&[], cutoff), 0);
+    assert_eq!(count_expired(&[record(99), record(100)], cutoff), 1);
+    assert_eq!(count_expired(&[damaged(), Ok(None), record(99), damaged()], cutoff), 3);
+    assert_eq!(count_expired(&[damaged(), record(100)], cutoff), 0);
 }
