@@ -10,27 +10,80 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{Dispatch, EnrollmentToken, Group, RolloutRecord, Session, Token, Version};
 
-/// The result of an entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+/// What a kind of proposal returns if it takes effect. Each such type corresponds to one variant of [`Outcome`].
+pub trait Output: Sized {
+    /// Converts the value to the form in which it is stored and sent to other nodes.
+    fn into_outcome(self) -> Outcome;
+
+    /// Returns the value, or `None` if the outcome is of another type.
+    fn from_outcome(outcome: Outcome) -> Option<Self>;
+}
+
+/// Declares [`Outcome`], and implements [`Output`] for the content of each variant.
+///
+/// `Variant(Type)` holds an existing type. `Variant as Name { fields }` also declares the struct `Name`.
+macro_rules! outcomes {
+    ($(
+        #[$doc:meta]
+        $variant:ident $(($value:ty))? $(as $name:ident { $($(#[$field_doc:meta])+ $field:ident: $kind:ty,)+ })?,
+    )+) => {
+        /// The result of an entry.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Outcome {
+            $(#[$doc] $variant $(($value))? $({ $($(#[$field_doc])+ $field: $kind,)+ })?,)+
+        }
+
+        $($(
+            impl Output for $value {
+                fn into_outcome(self) -> Outcome {
+                    Outcome::$variant(self)
+                }
+
+                fn from_outcome(outcome: Outcome) -> Option<Self> {
+                    if let Outcome::$variant(value) = outcome { Some(value) } else { None }
+                }
+            }
+        )?)+
+
+        $($(
+            #[$doc]
+            #[derive(Clone, Debug, PartialEq, Eq)]
+            pub struct $name {
+                $($(#[$field_doc])+ pub $field: $kind,)+
+            }
+
+            impl Output for $name {
+                fn into_outcome(self) -> Outcome {
+                    Outcome::$variant { $($field: self.$field,)+ }
+                }
+
+                fn from_outcome(outcome: Outcome) -> Option<Self> {
+                    if let Outcome::$variant { $($field,)+ } = outcome { Some(Self { $($field,)+ }) } else { None }
+                }
+            }
+        )?)+
+    };
+}
+
+outcomes! {
     /// The entry took effect and has no result. Also used for blank and membership entries.
     Done,
     /// The node is registered with a new epoch.
-    Registered {
+    Registered as Registration {
         /// The epoch.
         epoch: Epoch,
     },
     /// One result for each operation of a batch.
     Batch(Vec<OpOutcome>),
     /// The version exists.
-    Version {
+    Version as StoredVersion {
         /// The version.
         version: Arc<Version>,
         /// False if the newest version already had the same content.
         created: bool,
     },
     /// The group after the change.
-    Group {
+    Group as StoredGroup {
         /// The group.
         group: Arc<Group>,
         /// Whether the group was created.
@@ -39,7 +92,7 @@ pub enum Outcome {
     /// The dispatch after the change.
     Dispatch(Arc<Dispatch>),
     /// The result for a set of deliveries.
-    Deliveries {
+    Deliveries as ChangedDeliveries {
         /// The positions of the marks that took effect, in order. For a proposal without marks, only the length
         /// matters: it is the number of changed deliveries.
         taken: Vec<u16>,
@@ -49,7 +102,7 @@ pub enum Outcome {
     /// The entry was rejected and changed nothing.
     Rejected(Rejection),
     /// Items were removed.
-    Removed {
+    Removed as Removal {
         /// The number of removed items.
         count: u32,
         /// Whether items remain because the entry reached its limit.
@@ -60,31 +113,66 @@ pub enum Outcome {
     /// The enrollment token was created.
     EnrollmentToken(Arc<EnrollmentToken>),
     /// The result of a tick.
-    Ticked {
+    Ticked as TickResult {
         /// Nodes whose renewal was rejected because their epoch is not live. All other renewals took effect.
         fenced: Vec<NodeId>,
     },
     /// The node holds the lease.
-    Lease {
+    Lease as AcquiredLease {
         /// The fence of the lease.
         fence: Fence,
     },
     /// The join token with this id was created.
     JoinToken(Arc<str>),
     /// The node may join, or has already joined with the same key.
-    Joined {
+    Joined as Admission {
         /// The id of the node.
         node: NodeId,
         /// The lineage of the cluster: the random id of its log.
         lineage: u128,
     },
     /// The transfer of leadership was recorded.
-    LeaderAsked {
+    LeaderAsked as RequestedTransfer {
         /// The last term in which the transfer may be carried out.
         term: u64,
     },
     /// The rollout after the change.
     Rollout(Arc<RolloutRecord>),
+}
+
+impl Output for () {
+    fn into_outcome(self) -> Outcome {
+        Outcome::Done
+    }
+
+    fn from_outcome(outcome: Outcome) -> Option<Self> {
+        matches!(outcome, Outcome::Done).then_some(())
+    }
+}
+
+/// For a proposal whose result depends on another proposal or step that it carries.
+impl Output for Outcome {
+    fn into_outcome(self) -> Outcome {
+        self
+    }
+
+    fn from_outcome(outcome: Outcome) -> Option<Self> {
+        Some(outcome)
+    }
+}
+
+impl Outcome {
+    /// Returns the output of the proposal that had this outcome.
+    ///
+    /// # Errors
+    /// If the proposal was rejected. An outcome of another type can only have been stored for another request with the
+    /// same idempotency key, and counts as [`Rejection::KeyReused`].
+    pub fn into_result<T: Output>(self) -> Result<T, Rejection> {
+        if let Self::Rejected(rejection) = self {
+            return Err(rejection);
+        }
+        T::from_outcome(self).ok_or(Rejection::KeyReused)
+    }
 }
 
 /// The result of one operation in a node's batch.

@@ -1,14 +1,13 @@
 //! Proposals: the commands that change the fleet, and the log entries made from them.
 //!
 //! Each kind of proposal is a type with its own file in [`crate::fleet`]. That file states who may propose it, its
-//! feature level and its size, and applies it. This module lists the kinds and re-exports their types.
+//! feature level and its output, and applies it. This module lists the kinds and re-exports their types.
 //!
 //! Entries are stored, so new variants must be added at the end of an enum. This also applies to the enums inside a
 //! proposal.
 
 mod wrapped;
 
-use std::borrow::Borrow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -26,7 +25,7 @@ pub use crate::fleet::rollouts::move_rollout::{RolloutMove, StageMove};
 pub use crate::fleet::rollouts::note_rollouts::{RolloutNote, StageNote};
 pub use crate::fleet::rollouts::steer_rollout::RolloutCommand;
 use crate::fleet::{Context, Fleet};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Outcome, Output, Rejection};
 
 /// A log entry: a proposal with its time and origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,21 +72,30 @@ pub enum ProposerKind {
 }
 
 /// The behavior of one kind of proposal.
-///
-/// The methods have no defaults, so that a new kind cannot omit one.
-pub(crate) trait Command {
-    /// Returns who may make this proposal.
-    fn proposer(&self) -> ProposerKind;
+pub trait Command: Into<Proposal> {
+    /// Who may make this proposal.
+    const PROPOSER: ProposerKind;
 
     /// The lowest feature level at which every voter can apply this proposal, ignoring a proposal that it wraps.
-    fn level(&self) -> u16;
+    const LEVEL: u16;
 
-    /// An upper bound for the size of the encoded fields. [`crate::fleet::sizes`] describes how to count.
-    fn size(&self) -> usize;
+    /// What the proposal returns if it takes effect.
+    type Output: Output;
 
-    /// Changes the fleet. All checks must come before the first change, so that a rejection has no effect.
-    fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection>;
+    /// Returns who may make this particular proposal. Only a kind whose steps differ in that overrides the method.
+    fn proposer(&self) -> ProposerKind {
+        Self::PROPOSER
+    }
+
+    /// Changes the fleet. Only [`Fleet::apply`] calls this method.
+    ///
+    /// # Errors
+    /// If the proposal is rejected. All checks must come before the first change, so that a rejection has no effect.
+    fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Self::Output, Rejection>;
 }
+
+/// The output of a committed proposal of the kind `C`, or why the fleet rejected it.
+pub type Verdict<C> = Result<<C as Command>::Output, Rejection>;
 
 /// Declares [`Proposal`] from a list of `Variant(Payload) in module`.
 ///
@@ -118,12 +126,36 @@ macro_rules! proposals {
                 }
             }
 
-            fn command(&self) -> &dyn Command {
+            /// Returns who may make this proposal.
+            pub fn proposer(&self) -> ProposerKind {
                 match self {
-                    $($(#[$cfg])? Self::$name(payload) => Borrow::<$name>::borrow(payload),)+
+                    $($(#[$cfg])? Self::$name(payload) => payload.proposer(),)+
+                }
+            }
+
+            /// See [`Command::LEVEL`].
+            fn own_level(&self) -> u16 {
+                match self {
+                    $($(#[$cfg])? Self::$name(_) => $name::LEVEL,)+
+                }
+            }
+
+            /// See [`Command::apply`].
+            pub(crate) fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
+                match self {
+                    $($(#[$cfg])? Self::$name(payload) => payload.apply(fleet, cx).map(Output::into_outcome),)+
                 }
             }
         }
+
+        $(
+            $(#[$cfg])?
+            impl From<$name> for Proposal {
+                fn from(payload: $name) -> Self {
+                    Self::$name(payload.into())
+                }
+            }
+        )+
     };
 }
 
@@ -191,30 +223,15 @@ proposals! {
 }
 
 impl Proposal {
-    /// Returns who may make this proposal.
-    pub fn proposer(&self) -> ProposerKind {
-        self.command().proposer()
-    }
-
     /// The lowest feature level at which every voter can apply this proposal. It must not be proposed below that
     /// level.
-    pub fn level(&self) -> u16 {
+    pub(crate) fn level(&self) -> u16 {
         // Rust 1.95 miscompiles the recursive form. See findings/rustc-misjudges-recursive-max.sh.
-        let (mut layer, mut level) = (self, self.command().level());
+        let (mut layer, mut level) = (self, self.own_level());
         while let Some(proposal) = layer.wrapped() {
             layer = proposal;
-            level = level.max(layer.command().level());
+            level = level.max(layer.own_level());
         }
         level
-    }
-
-    /// See [`Command::size`].
-    pub(crate) fn size(&self) -> usize {
-        self.command().size()
-    }
-
-    /// See [`Command::apply`].
-    pub(crate) fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
-        self.command().apply(fleet, cx)
     }
 }

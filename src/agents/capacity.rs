@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ampora_cluster::origin;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, Retention};
+use ampora_raft::proposal::Retention;
 use ampora_raft::records::ReleaseReason;
 
 use super::server::AgentServer;
@@ -65,12 +64,12 @@ pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) ->
             server.capacity.full_until_ms.store(until_ms, Ordering::Relaxed);
             return false;
         };
-        let forget = Proposal::Retention(Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 });
+        let forget = Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 };
         let origin = origin::of_node(server.proposer.node);
-        let Ok(committed) = server.consensus.propose(origin, forget).await else {
+        let Ok(verdict) = server.consensus.propose(origin, forget).await else {
             return false;
         };
-        if matches!(committed.outcome, Outcome::Removed { count: 1, .. }) {
+        if verdict.is_ok_and(|removal| removal.count == 1) {
             tracing::debug!(agent.id = %uid, "a disconnected agent was forgotten to make room");
             return true;
         }

@@ -292,6 +292,7 @@ mod tests {
     fn oversized_report_still_fits_into_a_record() {
         use ampora_raft::fleet::limits::SERVER_LABELS_MAX;
         use ampora_raft::fleet::sizes::record_bytes;
+        use ampora_raft::ids::ConfigHash;
         use ampora_raft::records::ConfigState;
         let dir = tempfile::tempdir().unwrap();
         let files = ampora_storage::bodies::Bodies::open(dir.path()).unwrap();
@@ -314,11 +315,12 @@ mod tests {
                 reported_hash: Some(config.hash),
                 status: config.status,
                 error: config.error,
-                ..ConfigState::default()
+                sent_hash: Some(ConfigHash([1; 32])),
+                failed_hash: Some(ConfigHash([2; 32])),
             },
             effective: update.effective,
             components_hash: update.components_hash.map(Vec::into_boxed_slice),
-            components: None,
+            components: update.effective,
             packages: update.packages.map(Box::new),
             home: ampora_raft::ids::NodeId(u64::MAX),
             session: None,

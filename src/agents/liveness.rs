@@ -14,8 +14,7 @@ use ampora_cluster::origin;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftStatus};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
+use ampora_raft::proposal::{Origin, RegisterNode};
 use ampora_raft::time::{LeaseClock, RenewalStart};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -285,19 +284,17 @@ async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Optio
         tracing::debug!("this node was removed from the cluster");
         return None;
     };
-    let proposal = Proposal::RegisterNode(RegisterNode {
+    let proposal = RegisterNode {
         node,
         name: record.name.clone(),
         version: record.version.clone(),
         opamp_address: record.opamp_address.clone(),
         admin_address: record.admin_address.clone(),
-    });
+    };
     match consensus.propose(origin.clone(), proposal).await {
-        Ok(committed) => {
-            if let Outcome::Registered { epoch } = committed.outcome {
-                return Some(epoch);
-            }
-            tracing::debug!(outcome = ?committed.outcome, "the new epoch was rejected");
+        Ok(Ok(registration)) => Some(registration.epoch),
+        Ok(Err(rejection)) => {
+            tracing::debug!(%rejection, "the new epoch was rejected");
             None
         }
         Err(error) => {
@@ -309,6 +306,7 @@ async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Optio
 
 #[cfg(test)]
 mod tests {
+    use ampora_raft::proposal::Proposal;
     use futures_util::FutureExt as _;
 
     use super::*;

@@ -9,7 +9,7 @@ use ampora_cluster::origin;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::OPS_MAX;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
+use ampora_raft::proposal::{NoteSilence, SilenceNote};
 use ampora_raft::records::Silence;
 use tokio_util::sync::CancellationToken;
 
@@ -52,7 +52,7 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
         tokio::task::yield_now().await;
     }
     for notes in notes.chunks(OPS_MAX) {
-        let proposal = Proposal::NoteSilence(NoteSilence { notes: notes.to_vec() });
+        let proposal = NoteSilence { notes: notes.to_vec() };
         if let Err(error) = server.consensus.propose(origin::of_node(server.proposer.node), proposal).await {
             tracing::debug!(%error, "cannot report silent agents");
             return;

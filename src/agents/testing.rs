@@ -113,7 +113,7 @@ fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
 async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<NodeId> {
     let proposal = Proposal::Tick(Tick { ttl_ms: u64::try_from(TTL.as_millis()).unwrap(), renewals });
     let origin = origin::of_node(NodeId(1));
-    let ticked = consensus.propose(origin, proposal).await;
+    let ticked = consensus.submit(origin, proposal).await;
     let outcome = ticked.unwrap().outcome;
     let Outcome::Ticked { fenced } = outcome else {
         panic!("{outcome:?}");
@@ -219,7 +219,7 @@ impl TestNodes {
 
     pub(crate) async fn propose(&self, proposal: Proposal) -> Outcome {
         let origin = origin::of_node(NodeId(1));
-        let committed = self.consensus.propose(origin, proposal).await;
+        let committed = self.consensus.submit(origin, proposal).await;
         committed.unwrap().outcome
     }
 

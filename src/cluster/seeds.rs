@@ -188,7 +188,7 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
 /// Commits a proposal with an audit record that names the seed at `address`.
 async fn commit(consensus: &Consensus, address: &str, proposal: Proposal) -> Result<(), String> {
     let origin = origin::of_node(consensus.status().node);
-    let committed = consensus.propose(origin, proposal.by_operator(address.into())).await;
+    let committed = consensus.submit(origin, proposal.by_operator(address.into())).await;
     if let Outcome::Rejected(rejection) = committed.map_err(|error| error.to_string())?.outcome {
         return Err(rejection.to_string());
     }

@@ -246,7 +246,7 @@ impl Backend for NodeBackend {
 
     fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
-            let committed = self.consensus().propose(origin, proposal).await;
+            let committed = self.consensus().submit(origin, proposal).await;
             committed.map_err(|error| self.explain_error(error))
         }
         .boxed()

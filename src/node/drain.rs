@@ -12,7 +12,7 @@ use ampora_agents::transitions;
 use ampora_base::config::Config;
 use ampora_cluster::origin;
 use ampora_raft::consensus::{Consensus, MemberStep};
-use ampora_raft::proposal::{DrainNode, LeaveNode, Proposal};
+use ampora_raft::proposal::{DrainNode, LeaveNode};
 use ampora_raft::records::{ReleaseReason, Transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -145,7 +145,7 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
 /// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
-    let drain = Proposal::DrainNode(DrainNode { node, epoch });
+    let drain = DrainNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, drain).await {
         tracing::warn!(%error, "the leases of this node were not released");
@@ -160,7 +160,7 @@ async fn hand_over(server: &AgentServer) {
 /// Ends this node's registration (its epoch), so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
-    let leave = Proposal::LeaveNode(LeaveNode { node, epoch });
+    let leave = LeaveNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, leave).await {
         tracing::warn!(%error, "the shutdown of this node could not be recorded in the cluster");

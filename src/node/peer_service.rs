@@ -15,8 +15,8 @@ use ampora_history::reader::HistoryReader;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftRequest, RaftResponse};
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RedeemJoinToken};
+use ampora_raft::outcome::{Admission, Rejection};
+use ampora_raft::proposal::RedeemJoinToken;
 use ampora_raft::records::Peer;
 use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
@@ -113,7 +113,7 @@ impl PeerService {
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
         let (consensus, peering) = self.wait_for_log().await;
         let node = consensus.status().node;
-        let proposal = Proposal::RedeemJoinToken(RedeemJoinToken {
+        let proposal = RedeemJoinToken {
             hash: token,
             peer: Peer {
                 id: join.wanted.unwrap_or_default(),
@@ -122,10 +122,10 @@ impl PeerService {
                 level: join.level,
             },
             name: join.name.clone(),
-        });
+        };
         let proposed = consensus.propose(origin::of_node(node), proposal).await;
-        let (code, message) = match proposed.map(|committed| committed.outcome) {
-            Ok(Outcome::Joined { node, lineage }) => {
+        let (code, message) = match proposed {
+            Ok(Ok(Admission { node, lineage })) => {
                 // Trust the new node's key before responding.
                 peering.clone().sync_now(consensus.clone()).await;
                 tracing::info!(
@@ -142,11 +142,7 @@ impl PeerService {
                     members: other_members(&view.fleet, node),
                 });
             }
-            Ok(Outcome::Rejected(rejection)) => describe_rejection(&rejection),
-            Ok(other) => {
-                tracing::error!(?other, "unexpected outcome of a join proposal");
-                ("internal", "internal error in the cluster".to_owned())
-            }
+            Ok(Err(rejection)) => describe_rejection(&rejection),
             Err(error) => ("unavailable", describe_unavailable(&error)),
         };
         tracing::warn!(

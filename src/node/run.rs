@@ -26,7 +26,7 @@ use ampora_cluster::{Bootstrap, BootstrapError, MoveError, Peering, PeeringError
 use ampora_live::Journal;
 use ampora_raft::consensus::{Consensus, ProposeError, StartError};
 use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::outcome::Outcome;
+use ampora_raft::outcome::Rejection;
 use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
@@ -103,8 +103,8 @@ pub enum RunError {
     #[error("cannot register this node in the fleet")]
     Propose(#[from] ProposeError),
     /// The fleet refused this node.
-    #[error("the fleet refused this node: {0:?}")]
-    Refused(Box<Outcome>),
+    #[error("the fleet refused this node: {0}")]
+    Refused(Rejection),
     /// The configured TLS files cannot be used.
     #[error("cannot serve TLS")]
     Tls(#[from] TlsError),

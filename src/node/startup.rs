@@ -17,9 +17,9 @@ use ampora_cluster::{Bootstrap, Peering};
 use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, ProposeError, Timings};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{
-    Initialize, Origin, Proposal, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
+    Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
 };
 use ampora_raft::records::RolloutRules;
 use ampora_raft::time::Clock;
@@ -154,11 +154,7 @@ async fn record_downtime(consensus: &Consensus, node: NodeId) -> Result<(), RunE
         // The leader records the downtime as soon as a majority of the clocks agree.
         return Ok(());
     };
-    let outcome = propose_at_startup(consensus, node, consensus.clock_proposal(true, correction_ms)).await?;
-    if outcome == Outcome::Done {
-        return Ok(());
-    }
-    Err(RunError::Refused(Box::new(outcome)))
+    propose_at_startup(consensus, node, consensus.clock_proposal(true, correction_ms)).await
 }
 
 /// Records the downtime, founds the fleet if it has no lineage, and registers a new epoch for this
@@ -178,28 +174,23 @@ pub(super) async fn register(
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let outcome = propose_at_startup(consensus, node, Proposal::Initialize(Initialize { lineage })).await?;
-        let already_initialized = Outcome::Rejected(Rejection::AlreadyInitialized);
-        if outcome != Outcome::Done && outcome != already_initialized {
-            return Err(RunError::Refused(Box::new(outcome)));
+        match propose_at_startup(consensus, node, Initialize { lineage }).await {
+            Ok(()) | Err(RunError::Refused(Rejection::AlreadyInitialized)) => {}
+            Err(error) => return Err(error),
         }
         let level = FEATURE_LEVEL;
-        propose_at_startup(consensus, node, Proposal::SetFeatureLevel(SetFeatureLevel { level })).await?;
+        propose_at_startup(consensus, node, SetFeatureLevel { level }).await?;
     }
-    let proposal = Proposal::RegisterNode(RegisterNode {
+    let proposal = RegisterNode {
         node,
         name: ampora_cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
         opamp_address: advertised_address(config.opamp.advertise.as_deref(), listeners.opamp_address),
         admin_address: listeners.admin_address.to_string().into(),
-    });
+    };
     // Each registration starts a new epoch. The idempotency key keeps a delayed retry from registering a second time.
     let origin = origin::of_node_idempotent(node, entropy::bytes());
-    let outcome = propose_with_retries(consensus, node, origin, proposal).await?;
-    if let Outcome::Registered { epoch } = outcome {
-        return Ok(epoch);
-    }
-    Err(RunError::Refused(Box::new(outcome)))
+    Ok(propose_with_retries(consensus, node, origin, proposal).await?.epoch)
 }
 
 /// Stores the cluster's lineage in the identity file.
@@ -226,11 +217,7 @@ pub(super) async fn announce(consensus: &Consensus, peering: &Peering, node: Nod
     if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own_peer) {
         return Ok(());
     }
-    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer(PutPeer { peer: own_peer })).await?;
-    if outcome == Outcome::Done {
-        return Ok(());
-    }
-    Err(RunError::Refused(Box::new(outcome)))
+    propose_at_startup(consensus, node, PutPeer { peer: own_peer }).await
 }
 
 /// Stores the configured rollout rules in the fleet, unless it already has the same rules.
@@ -250,11 +237,7 @@ pub(super) async fn publish_rollout_rules(
     if consensus.view().fleet.rollout_rules() == rules {
         return Ok(());
     }
-    let outcome = propose_at_startup(consensus, node, Proposal::PutRolloutRules(PutRolloutRules { rules })).await?;
-    if outcome == Outcome::Done {
-        return Ok(());
-    }
-    Err(RunError::Refused(Box::new(outcome)))
+    propose_at_startup(consensus, node, PutRolloutRules { rules }).await
 }
 
 /// Ensures that the admin token file contains a valid token.
@@ -271,30 +254,30 @@ pub(super) async fn renew_admin_token(
     let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_ms(), entropy::bytes())
         .map_err(|source| RunError::Setup { what: "the admin token", source })?;
     let Some(token) = token else { return Ok(()) };
-    let outcome = propose_at_startup(consensus, node, Proposal::PutToken(PutToken { token })).await?;
-    if outcome == Outcome::Done {
-        return Ok(());
-    }
-    Err(RunError::Refused(Box::new(outcome)))
+    propose_at_startup(consensus, node, PutToken { token }).await
 }
 
 /// Submits a proposal that is safe to apply twice, and retries after temporary failures.
 ///
 /// A cluster's only voter gives up after [`STARTUP_RETRIES_MAX`] retries. Any other node retries indefinitely.
-async fn propose_at_startup(consensus: &Consensus, node: NodeId, proposal: Proposal) -> Result<Outcome, RunError> {
+async fn propose_at_startup<C: Command + Clone>(
+    consensus: &Consensus,
+    node: NodeId,
+    proposal: C,
+) -> Result<C::Output, RunError> {
     propose_with_retries(consensus, node, origin::of_node(node), proposal).await
 }
 
-async fn propose_with_retries(
+async fn propose_with_retries<C: Command + Clone>(
     consensus: &Consensus,
     node: NodeId,
     origin: Origin,
-    proposal: Proposal,
-) -> Result<Outcome, RunError> {
+    proposal: C,
+) -> Result<C::Output, RunError> {
     let mut tries = 0;
     loop {
         match consensus.propose(origin.clone(), proposal.clone()).await {
-            Ok(committed) => return Ok(committed.outcome),
+            Ok(verdict) => return verdict.map_err(RunError::Refused),
             Err(error @ (ProposeError::NotLeader { .. } | ProposeError::OutcomeUnknown | ProposeError::Overloaded)) => {
                 let is_only_voter = consensus.status().voters == [node];
                 if is_only_voter && tries >= STARTUP_RETRIES_MAX {

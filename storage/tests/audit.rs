@@ -67,7 +67,7 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
         rendered: None,
     });
     let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
-    let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));
+    let committed = consensus.submit(origin, put.by_operator("192.0.2.7".into()));
     let outcome = committed.await.unwrap().outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }

@@ -53,7 +53,7 @@ fn register_node(id: u64) -> Proposal {
 }
 
 async fn put_group(member: &Member, name: &str) {
-    let committed = member.propose(create_group(name)).await.unwrap();
+    let committed = member.submit(create_group(name)).await.unwrap();
     assert!(matches!(committed.outcome, Outcome::Group { .. }), "{committed:?}");
     // a node can read its own write immediately
     assert!(member.consensus().view().fleet.group(name).is_some());
@@ -63,7 +63,7 @@ async fn put_group(member: &Member, name: &str) {
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
-    one.propose(Proposal::Initialize(Initialize { lineage: 7 })).await.unwrap();
+    one.submit(Proposal::Initialize(Initialize { lineage: 7 })).await.unwrap();
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }
@@ -110,7 +110,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
         }
         eventually("there is a quorum", || member.consensus().status().quorum).await;
     }
-    let duplicate = members[2].propose(create_group("g0")).await.unwrap();
+    let duplicate = members[2].submit(create_group("g0")).await.unwrap();
     assert!(matches!(duplicate.outcome, Outcome::Rejected(Rejection::RevisionMismatch { .. })), "{duplicate:?}");
 }
 
@@ -126,7 +126,7 @@ async fn the_others_continue_without_their_leader() {
     }
     // the isolated node can neither write nor serve reads
     let isolated = &members.iter().find(|member| member.id == leader).unwrap();
-    let refused = isolated.propose(create_group("alone")).await;
+    let refused = isolated.submit(create_group("alone")).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(isolated.consensus().read_barrier().await.is_err());
     eventually("the isolated node knows that it has no quorum", || !isolated.consensus().status().quorum).await;
@@ -174,7 +174,7 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
     let writer = members.iter().find(|member| member.id == leader).unwrap();
     cluster.isolate(lagging.id);
     for priority in 0..1_500 {
-        let changed = writer.propose(set_priority(priority)).await.unwrap();
+        let changed = writer.submit(set_priority(priority)).await.unwrap();
         assert!(matches!(changed.outcome, Outcome::Group { .. }), "{changed:?}");
     }
     put_group(writer, "last").await;
@@ -190,7 +190,7 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
 async fn nodes_that_do_not_renew_their_liveness_expire() {
     let (_cluster, members) = start_cluster().await;
     for member in &members {
-        let registered = member.propose(register_node(member.id.0)).await.unwrap();
+        let registered = member.submit(register_node(member.id.0)).await.unwrap();
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
     let is_live = |id: u64| {
@@ -296,14 +296,14 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     let leader = leader_of(&members[0]).await;
     let leading = members.iter().find(|member| member.id == leader);
     let leading = leading.unwrap();
-    let note = leading.consensus().clock_proposal(false, 0);
-    leading.propose(note).await.unwrap();
+    let note = leading.consensus().clock_proposal(false, 0).into();
+    leading.submit(note).await.unwrap();
     leading.set_clock_ahead(FORTY_DAYS_MS);
     let clocks = leading.consensus().clocks().await;
     assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
     assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
-    let note = leading.consensus().clock_proposal(true, -FORTY_DAYS_MS.cast_signed());
-    leading.propose(note).await.unwrap();
+    let note = leading.consensus().clock_proposal(true, -FORTY_DAYS_MS.cast_signed()).into();
+    leading.submit(note).await.unwrap();
     let fleet = leading.consensus().view().fleet.clone();
     assert!(fleet.downtime().total_ms < FORTY_DAYS_MS / 40, "{:?}", fleet.downtime());
 }
@@ -334,5 +334,5 @@ async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat
     }
     let large =
         Proposal::StageBody(StageBody { hash: ConfigHash([1; 32]), part: 0, parts: 1, bytes: vec![7; 250_000].into() });
-    members[0].propose(large).await.unwrap();
+    members[0].submit(large).await.unwrap();
 }

@@ -23,7 +23,7 @@ pub(super) async fn perform(lease: LeaseGuard, handle: NodeHandle, oracle: Oracl
         // this proposal changes nothing if no delivery has expired
         let proposal = Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 });
         if lease.is_held()
-            && let Ok(committed) = lease.propose(proposal).await
+            && let Ok(committed) = lease.submit(proposal).await
         {
             oracle.wrote_under_lease(handle.node, lease.fence(), committed.index);
         }

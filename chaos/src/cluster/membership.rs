@@ -115,7 +115,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
             }
             if view.fleet.node(node).is_some() && view.fleet.peer(node).is_none_or(|peer| peer.address != own.address) {
                 let put = Proposal::PutPeer(PutPeer { peer: own.clone() });
-                drop(log.propose(origin::of_node(node), put).await);
+                drop(log.submit(origin::of_node(node), put).await);
             }
         }
     });

@@ -247,7 +247,7 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
             let initialize = Proposal::Initialize(Initialize { lineage: 1 });
-            drop(consensus.propose(origin::of_node(node), initialize).await);
+            drop(consensus.submit(origin::of_node(node), initialize).await);
         }
         let proposal = Proposal::RegisterNode(RegisterNode {
             node,
@@ -256,7 +256,7 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
             opamp_address: "".into(),
             admin_address: "".into(),
         });
-        let registered = consensus.propose(origin::of_node(node), proposal).await;
+        let registered = consensus.submit(origin::of_node(node), proposal).await;
         if let Ok(committed) = registered
             && let Outcome::Registered { epoch } = committed.outcome
         {
@@ -273,7 +273,7 @@ async fn serve_operators(mut incoming_requests: mpsc::Receiver<OperatorRequest>,
         tasks.spawn(async move {
             match request {
                 OperatorRequest::Propose { origin, proposal, reply_tx } => {
-                    drop(reply_tx.send(consensus.propose(origin, *proposal).await))
+                    drop(reply_tx.send(consensus.submit(origin, *proposal).await))
                 }
                 OperatorRequest::Read { reply_tx } => {
                     let read = consensus.read_barrier().await;

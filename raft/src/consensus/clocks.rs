@@ -10,7 +10,7 @@ use super::handle::Consensus;
 use super::wire::RaftRequest;
 use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
-use crate::proposal::{NoteClock, Proposal};
+use crate::proposal::NoteClock;
 
 /// How long to wait for the clock of one member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,9 +56,9 @@ impl Consensus {
     /// Builds the proposal that records wall time, using the corrected clock of this node.
     ///
     /// `begins` means that this leader was just elected.
-    pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> Proposal {
+    pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> NoteClock {
         let wall_ms = self.clock.wall_ms().saturating_add_signed(correction_ms);
-        Proposal::NoteClock(NoteClock { begins, wall_ms })
+        NoteClock { begins, wall_ms }
     }
 }
 

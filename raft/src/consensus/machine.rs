@@ -23,7 +23,7 @@ use super::ports::{AppliedState, EffectSink, EntryChanges, RowStore};
 use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use crate::fleet::Fleet;
-use crate::fleet::sizes::entry_bytes;
+use crate::fleet::sizes::encoded_bytes;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Proposal, SessionOp};
@@ -159,7 +159,7 @@ impl StateMachine {
         let bytes = match &mut entry.payload {
             EntryPayload::Normal(entry) => {
                 intern_reports(entry, &mut self.interner);
-                entry_bytes(entry)
+                encoded_bytes(entry)
             }
             EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_WITHOUT_PROPOSAL_BYTES,
         };

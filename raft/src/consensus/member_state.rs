@@ -9,8 +9,7 @@ use super::status::RaftStatus;
 use super::wire::{MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::Fleet;
 use crate::ids::NodeId;
-use crate::outcome::Outcome;
-use crate::proposal::{NoteProgress, Proposal};
+use crate::proposal::NoteProgress;
 
 impl RaftRequest {
     /// Requests the state that the receiver has recorded about the sender. See [`RaftResponse::into_member_state`].
@@ -94,12 +93,9 @@ impl Consensus {
         can_commit_without(&status, &self.view().fleet, node)?;
         self.change_membership_as_leader(MemberStep::Remove(node)).await?;
         // An index of 0 clears the confirmed index of the member.
-        let reset_progress =
-            Proposal::NoteProgress(NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() });
-        let outcome = self.propose_as_leader(reset_progress).await?;
-        if outcome != Outcome::Done {
-            return Err(ProposeError::Unavailable(outcome.to_string()));
-        }
+        let reset_progress = NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() };
+        let verdict = self.propose_as_leader(reset_progress).await?;
+        verdict.map_err(|rejection| ProposeError::Unavailable(format!("rejected: {rejection}")))?;
         tracing::warn!(peer.id = node.0, "a member lost log entries that it had confirmed; it rejoins as a learner");
         Ok(())
     }
@@ -128,7 +124,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::proposal::{Entry, Origin, RegisterNode};
+    use crate::proposal::{Entry, Origin, Proposal, RegisterNode};
 
     fn fleet(live: &[u64]) -> Fleet {
         let mut fleet = Fleet::default();

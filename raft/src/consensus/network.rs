@@ -24,7 +24,7 @@ use super::ports::PeerNetwork;
 use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use super::wire::{PART_BYTES, RaftRequest, Request, Response, SnapshotPart, row_bytes};
-use crate::fleet::sizes::entry_bytes;
+use crate::fleet::sizes::encoded_bytes;
 use crate::ids::NodeId;
 use crate::rows::{Row, RowKey};
 
@@ -136,7 +136,7 @@ impl Connection {
 /// longer would be repeated forever, with more entries each time, and nothing would be committed.
 fn transfer_time(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
     let kib = request.entries.iter().map(|entry| match &entry.payload {
-        EntryPayload::Normal(entry) => entry_bytes(entry).div_ceil(1024),
+        EntryPayload::Normal(entry) => encoded_bytes(entry).div_ceil(1024),
         EntryPayload::Blank | EntryPayload::Membership(_) => 1,
     });
     let kib = u32::try_from(kib.sum::<usize>()).unwrap_or(u32::MAX);

@@ -11,8 +11,7 @@ use super::status::RaftStatus;
 use crate::fleet::Fleet;
 use crate::fleet::limits::CONFIRMED_MAX;
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::Outcome;
-use crate::proposal::{NoteProgress, Proposal};
+use crate::proposal::NoteProgress;
 
 /// How often to check whether there is something to record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,9 +109,9 @@ impl Consensus {
             let Some(note) = recorded.take_due(now_ms, &status, &view.fleet, own_digest) else {
                 continue;
             };
-            match self.propose_as_leader(Proposal::NoteProgress(note)).await {
-                Ok(Outcome::Done) => {}
-                Ok(outcome) => tracing::warn!(%outcome, "the progress of members was not recorded"),
+            match self.propose_as_leader(note).await {
+                Ok(Ok(())) => {}
+                Ok(Err(rejection)) => tracing::warn!(%rejection, "the progress of members was not recorded"),
                 Err(error) => {
                     tracing::debug!(%error, "the progress of members could not be recorded");
                     recorded = RecordedProgress::default();

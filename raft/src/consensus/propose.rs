@@ -13,10 +13,10 @@ use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use super::handle::Consensus;
 use super::wire::{Committed, ProposeError, RaftRequest, Request, Response};
 use crate::fleet::limits::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES};
-use crate::fleet::sizes::entry_bytes;
+use crate::fleet::sizes::encoded_bytes;
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Entry, Origin, Proposal, SessionOp};
+use crate::proposal::{Command, Entry, Origin, Proposal, SessionOp, Verdict};
 
 /// How long to wait for an outcome. After this time, the outcome is reported as unknown.
 pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -56,11 +56,19 @@ impl Consensus {
         self.store.backlog_percent() > STORE_BEHIND_PERCENT
     }
 
-    /// Proposes a change, through the leader if necessary. Returns when this node has applied the entry.
+    /// Proposes a change, through the leader if necessary. Returns its output when this node has applied the entry.
     ///
     /// # Errors
     /// [`ProposeError`] indicates whether the proposal may have taken effect.
-    pub async fn propose(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
+    pub async fn propose<C: Command>(&self, origin: Origin, command: C) -> Result<Verdict<C>, ProposeError> {
+        Ok(self.submit(origin, command.into()).await?.outcome.into_result())
+    }
+
+    /// Like [`Self::propose`], for a proposal of any kind. Also returns the index of the entry.
+    ///
+    /// # Errors
+    /// See [`Self::propose`].
+    pub async fn submit(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
         let start_ms = self.clock.boot_ms();
         let mut pause = RETRY_FIRST;
         let result = loop {
@@ -146,7 +154,7 @@ impl Consensus {
         }
         self.view.load().fleet.check_level(&proposal).map_err(|error| ProposeError::Unavailable(error.to_string()))?;
         let entry = self.new_entry(origin, proposal);
-        if entry_bytes(&entry) > ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES {
+        if encoded_bytes(&entry) > ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES {
             // The log would reject the entry, and a rejected write is fatal for consensus.
             return Ok(Committed {
                 index: self.view.load().applied_index,

@@ -13,8 +13,7 @@ use super::handle::Consensus;
 use super::propose::unexpected_response;
 use super::wire::{ProposeError, RaftRequest, Request, Response};
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::Outcome;
-use crate::proposal::{LeaderStart, Origin, Proposal, Tick};
+use crate::proposal::{Command, LeaderStart, Origin, Tick, Verdict};
 
 /// The interval between entries with renewals.
 const TICK_PERIOD: Duration = Duration::from_millis(500);
@@ -129,7 +128,7 @@ impl Consensus {
                 continue;
             }
             if started_term != Some(status.term) {
-                let start = Proposal::LeaderStart(LeaderStart { grace_ms: GRACE_MS });
+                let start = LeaderStart { grace_ms: GRACE_MS };
                 if self.uses_leases() && self.propose_as_leader(start).await.is_err() {
                     continue;
                 }
@@ -157,12 +156,12 @@ impl Consensus {
             return;
         }
         let renewals = pending.iter().map(|renewal| (renewal.node, renewal.epoch)).collect();
-        let proposal = Proposal::Tick(Tick { ttl_ms: self.renewals.ttl_ms, renewals });
+        let proposal = Tick { ttl_ms: self.renewals.ttl_ms, renewals };
         let outcome = self.propose_as_leader(proposal).await;
         for renewal in pending {
             let result = match &outcome {
-                Ok(Outcome::Ticked { fenced }) => Ok(!fenced.contains(&renewal.node)),
-                Ok(_) => Err(ProposeError::OutcomeUnknown),
+                Ok(Ok(tick)) => Ok(!tick.fenced.contains(&renewal.node)),
+                Ok(Err(_)) => Err(ProposeError::OutcomeUnknown),
                 Err(error) => Err(error.clone()),
             };
             drop(renewal.reply.send(result));
@@ -170,10 +169,10 @@ impl Consensus {
     }
 
     /// Makes a proposal with this node as its actor. This node must be the leader.
-    pub(super) async fn propose_as_leader(&self, proposal: Proposal) -> Result<Outcome, ProposeError> {
+    pub(super) async fn propose_as_leader<C: Command>(&self, command: C) -> Result<Verdict<C>, ProposeError> {
         let origin =
             Origin { actor: format!("node:{}", self.renewals.node.0).into(), request_id: "".into(), idempotency: None };
-        let committed = self.propose_locally(origin, proposal).await?;
-        Ok(committed.outcome)
+        let committed = self.propose_locally(origin, command.into()).await?;
+        Ok(committed.outcome.into_result())
     }
 }

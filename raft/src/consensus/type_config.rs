@@ -22,24 +22,6 @@ impl fmt::Display for Entry {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Rejected(rejection) => write!(f, "rejected: {rejection}"),
-            Self::Done
-            | Self::Registered { .. }
-            | Self::Batch(_)
-            | Self::Version { .. }
-            | Self::Group { .. }
-            | Self::Dispatch(_)
-            | Self::Deliveries { .. }
-            | Self::Removed { .. }
-            | Self::Token(_)
-            | Self::EnrollmentToken(_)
-            | Self::Ticked { .. }
-            | Self::Lease { .. }
-            | Self::JoinToken(_)
-            | Self::Joined { .. }
-            | Self::LeaderAsked { .. }
-            | Self::Rollout(_) => f.write_str("done"),
-        }
+        if let Self::Rejected(rejection) = self { write!(f, "rejected: {rejection}") } else { f.write_str("done") }
     }
 }

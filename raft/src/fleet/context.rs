@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::Applied;
 use super::audit::{AuditedChange, Json};
 use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX, TEXT_BYTES_MAX};
+use super::sizes::encoded_bytes;
 use crate::effect::Effect;
 use crate::ids::DispatchId;
 use crate::outcome::{Outcome, Rejection};
@@ -16,7 +17,7 @@ use crate::selector::Selector;
 use crate::time::DeadlineTime;
 
 /// The context of one entry.
-pub(crate) struct Context<'a> {
+pub struct Context<'a> {
     /// The log index of the entry.
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
@@ -131,7 +132,7 @@ impl<'a> Context<'a> {
 
 /// Rejects a selector that is too large to have come from the parser.
 pub(super) fn check_selector_size(selector: &Selector) -> Result<(), Rejection> {
-    if selector.bytes() > SELECTOR_BYTES_MAX { Err(Rejection::TooLarge("selector".into())) } else { Ok(()) }
+    if encoded_bytes(selector) > SELECTOR_BYTES_MAX { Err(Rejection::TooLarge("selector".into())) } else { Ok(()) }
 }
 
 /// Rejects a text that is longer than `max` bytes.

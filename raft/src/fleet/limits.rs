@@ -89,7 +89,7 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024 + FILES_MAX * (2 * 1024 + 64);
 /// The maximum number of uploaded bodies that no version uses. Above the limit, the oldest upload is removed.
 pub const STAGED_BODIES_MAX: usize = 1_024;
 
-/// The maximum size of one selector, as counted by [`crate::selector::Selector::bytes`].
+/// The maximum size of one selector, as counted by [`super::sizes`].
 ///
 /// It covers 4 KiB of text and the parsed tree. The texts in the tree are not longer than the source, and each of up
 /// to 2 048 values needs 3 more bytes.

@@ -33,6 +33,7 @@ mod read;
 pub(crate) mod regions;
 pub(crate) mod retention;
 pub(crate) mod rollouts;
+mod serializer;
 pub mod sizes;
 pub(crate) mod tables;
 pub(crate) mod tokens;

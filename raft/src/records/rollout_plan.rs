@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::limits::{PLAN_NAME_BYTES_MAX, PLAN_SELECTORS_BYTES_MAX, SOAK_SECONDS_MAX, STAGES_MAX};
+use crate::fleet::sizes::encoded_bytes;
 use crate::outcome::Rejection;
 use crate::selector::Selector;
 
@@ -186,7 +187,7 @@ impl StagedPlan {
             return invalid("/stages", "the last stage must cover 100 percent");
         }
         let selectors = self.stages.iter().filter_map(Stage::selector);
-        if selectors.map(Selector::bytes).sum::<usize>() > PLAN_SELECTORS_BYTES_MAX {
+        if selectors.map(encoded_bytes).sum::<usize>() > PLAN_SELECTORS_BYTES_MAX {
             return invalid("/stages", "the selectors are too long: give the agents a label");
         }
         if let Some(gate) = Gate::ALL.into_iter().find(|gate| self.gates.percent.get(*gate) > 100) {

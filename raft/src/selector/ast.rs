@@ -132,35 +132,6 @@ fn child_count(children: &[Expr]) -> u32 {
     u32::try_from(children.len()).unwrap_or(u32::MAX)
 }
 
-impl Expr {
-    /// An upper bound for the size of the encoded tree in bytes: 1 for a tag, 5 for a count, and for a string its
-    /// length plus 3.
-    pub(super) fn bytes(&self) -> usize {
-        match self {
-            Self::Everyone => 1,
-            Self::Term(term) => 1 + term.bytes(),
-            Self::Not(child) => 1 + child.bytes(),
-            Self::And(children) | Self::Or(children) => 6 + children.iter().map(Self::bytes).sum::<usize>(),
-        }
-    }
-}
-
-impl Term {
-    fn bytes(&self) -> usize {
-        let key = match &self.key {
-            Key::Field(_) => 1,
-            Key::Label(key) | Key::Reported(key) | Key::Server(key) => key.len() + 3,
-        };
-        let values = match &self.test {
-            Test::Exists => 0,
-            Test::Is(value) | Test::IsNot(value) | Test::Like(value) => value.len() + 3,
-            Test::In(values) | Test::NotIn(values) => values.iter().map(|value| value.len() + 3).sum(),
-        };
-        // One tag each for the key and the test, and the count of a list.
-        7 + key + values
-    }
-}
-
 impl TryFrom<Vec<EncodedNode>> for Expr {
     type Error = InvalidTree;
 

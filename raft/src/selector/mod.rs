@@ -72,11 +72,6 @@ impl Selector {
         eval::evaluate_with_server_labels(&self.expr, server_labels) == Some(true)
     }
 
-    /// An upper bound for the size of the encoded selector.
-    pub fn bytes(&self) -> usize {
-        self.source.len() + 3 + self.expr.bytes()
-    }
-
     /// The syntax tree. When printed, it is the selector in canonical form.
     pub fn expr(&self) -> &Expr {
         &self.expr

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::fleet::sizes::encoded_bytes;
 use crate::ids::{InstanceUid, NodeId};
 use crate::records::{ConfigState, Description, Label};
 
@@ -327,7 +328,7 @@ proptest! {
     #[test]
     fn every_parsed_selector_can_be_encoded_and_decoded(text in selector_text()) {
         let Ok(selector) = Selector::parse(&text) else { return Ok(()) };
-        prop_assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
+        prop_assert!(encoded_bytes(&selector) <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));
         prop_assert_eq!(decoded.as_ref(), Ok(selector.expr()));
     }
@@ -361,7 +362,7 @@ fn the_largest_selectors_fit_into_a_log_entry() {
     let negations = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
     for text in [lists, negations] {
         let selector = Selector::parse(&text).unwrap();
-        assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
+        assert!(encoded_bytes(&selector) <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));
         assert_eq!(decoded.as_ref(), Ok(selector.expr()));
     }

@@ -12,8 +12,8 @@ use ampora_cluster::origin;
 use ampora_raft::consensus::ProposeError;
 use ampora_raft::ids::{Epoch, InstanceUid};
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
-use ampora_raft::proposal::{NodeBatch, Proposal, SessionOp};
+use ampora_raft::outcome::{OpOutcome, Rejection};
+use ampora_raft::proposal::{NodeBatch, SessionOp};
 use ampora_raft::records::Session;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -112,32 +112,32 @@ async fn commit(
     let (consensus, proposer) = (&server.consensus, server.proposer);
     let mut retry_delay = RETRY_FIRST;
     loop {
-        let proposal = Proposal::NodeBatch(NodeBatch {
+        let proposal = NodeBatch {
             node: proposer.node,
             epoch: batch.epoch,
             number,
             agents_max: proposer.agents_max,
             ops: batch.ops.iter().map(|queued| queued.op.clone()).collect(),
-        });
+        };
         let attempt = consensus.propose(origin::of_node(proposer.node), proposal);
         match attempt.await {
-            Ok(committed) => {
+            Ok(verdict) => {
                 if retry_delay != RETRY_FIRST {
                     tracing::info!(batch = number, "session batches are being committed again");
                 }
-                let outcome = committed.outcome;
-                let outcomes = if let Outcome::Batch(outcomes) = outcome {
-                    outcomes
-                } else if matches!(outcome, Outcome::Rejected(Rejection::Gap { last }) if last >= number) {
-                    // An earlier attempt was applied but its response was lost. Derive the outcomes
-                    // from the fleet.
-                    let ops = batch.ops.iter();
-                    ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op)).collect()
-                } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
-                    return BatchResult::Fenced(batch);
-                } else {
-                    tracing::error!(?outcome, batch = number, "a session batch was rejected");
-                    return BatchResult::Rejected(completions(&batch));
+                let outcomes = match verdict {
+                    Ok(outcomes) => outcomes,
+                    Err(Rejection::Gap { last }) if last >= number => {
+                        // An earlier attempt was applied but its response was lost. Derive the outcomes
+                        // from the fleet.
+                        let ops = batch.ops.iter();
+                        ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op)).collect()
+                    }
+                    Err(Rejection::Fenced(_)) => return BatchResult::Fenced(batch),
+                    Err(rejection) => {
+                        tracing::error!(%rejection, batch = number, "a session batch was rejected");
+                        return BatchResult::Rejected(completions(&batch));
+                    }
                 };
                 let completed = completions(&batch);
                 let ignored = ignored_reports(&batch, &outcomes);

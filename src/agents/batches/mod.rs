@@ -16,7 +16,7 @@ use std::time::Duration;
 use ampora_base::telemetry::names;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX};
-use ampora_raft::fleet::sizes::op_bytes;
+use ampora_raft::fleet::sizes::encoded_bytes;
 use ampora_raft::ids::{Epoch, Fence, InstanceUid, NodeId};
 use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::SessionOp;
@@ -282,7 +282,7 @@ impl Batcher {
                 break;
             };
             rows += rows_of(&queued.op);
-            bytes += op_bytes(&queued.op);
+            bytes += encoded_bytes(&queued.op);
             batch.push(queued);
         }
         OpBatch { epoch: queue.epoch, ops: batch }
@@ -352,7 +352,7 @@ impl OpQueue {
         }
         let (uid, update) = self.reports.take_next_due(now_ms)?;
         let op = report(uid, update);
-        self.limiter.charge(op_bytes(&op), now_ms);
+        self.limiter.charge(encoded_bytes(&op), now_ms);
         Some(QueuedOp { op, outcome_sender: None })
     }
 }

@@ -28,7 +28,7 @@ fn batches_stay_within_the_entry_limits() {
             break;
         }
         assert!(batch.iter().map(|queued| rows_of(&queued.op)).sum::<usize>() <= OPS_PROPOSED_MAX);
-        let bytes: usize = batch.iter().map(|queued| op_bytes(&queued.op)).sum();
+        let bytes: usize = batch.iter().map(|queued| encoded_bytes(&queued.op)).sum();
         assert!(bytes <= ENTRY_BYTES_MAX, "{bytes} bytes");
         op_count += batch.len();
         batch_count += 1;

@@ -20,8 +20,8 @@ use ampora_proto::wire;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, Fence, InstanceUid};
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Mark, MarkDeliveries, MarkTo, Proposal};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::{Mark, MarkDeliveries, MarkTo};
 use ampora_raft::records::{Action, ConfigStatus, Delivery, DeliveryError, Transport};
 use at_most_once::OneTimeAction;
 use in_doubt::{InDoubt, MarkStatus};
@@ -335,20 +335,17 @@ fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
 /// Proposes marks. Returns the indices of those that took effect, or `None` if the outcome is unknown.
 async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
     let epoch = server.liveness.epoch();
-    let proposal = Proposal::MarkDeliveries(MarkDeliveries { node: server.proposer.node, epoch, marks });
+    let proposal = MarkDeliveries { node: server.proposer.node, epoch, marks };
     let origin = origin::of_node(server.proposer.node);
     match server.consensus.propose(origin, proposal).await {
-        Ok(committed) => {
-            let outcome = committed.outcome;
-            if let Outcome::Deliveries { taken, .. } = outcome {
-                return Some(taken);
-            }
-            if let Outcome::Rejected(Rejection::Fenced(_)) = outcome {
-                // The marks can be proposed again in the next epoch.
-                server.liveness.recheck(epoch);
-                return None;
-            }
-            tracing::error!(?outcome, "delivery marks were rejected");
+        Ok(Ok(changed)) => Some(changed.taken),
+        Ok(Err(Rejection::Fenced(_))) => {
+            // The marks can be proposed again in the next epoch.
+            server.liveness.recheck(epoch);
+            None
+        }
+        Ok(Err(rejection)) => {
+            tracing::error!(%rejection, "delivery marks were rejected");
             Some(Vec::new())
         }
         Err(error) => {

@@ -10,8 +10,7 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{ExpandDispatch, ExpireDeliveries, Mark, MarkDeliveries, Proposal};
+use ampora_raft::proposal::{ExpandDispatch, ExpireDeliveries, Mark, MarkDeliveries};
 use ampora_raft::records::DispatchState;
 
 use crate::delivery::{MARKS_MAX, infer_outcome};
@@ -57,7 +56,7 @@ async fn expand(lease: &LeaseGuard) -> bool {
         let DispatchState::Expanding { cursor } = record.state else {
             return true;
         };
-        let step = Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor });
+        let step = ExpandDispatch { dispatch, cursor };
         if let Err(error) = lease.propose(step).await {
             tracing::debug!(%error, %dispatch, "a dispatch could not be expanded");
             return false;
@@ -74,9 +73,9 @@ async fn expire(lease: &LeaseGuard) {
         if view.fleet.next_expiry().is_none_or(|due| due > now) {
             return;
         }
-        let step = Proposal::ExpireDeliveries(ExpireDeliveries { limit: EXPIRED_PER_ENTRY_MAX });
+        let step = ExpireDeliveries { limit: EXPIRED_PER_ENTRY_MAX };
         match lease.propose(step).await {
-            Ok(committed) if matches!(committed.outcome, Outcome::Deliveries { more: true, .. }) => {}
+            Ok(Ok(expired)) if expired.more => {}
             Ok(_) => return,
             Err(error) => {
                 tracing::debug!(%error, "deliveries could not be expired");
@@ -98,13 +97,9 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
         if marks.is_empty() || mutants::is_active(Mutant::DeadUnfinished) {
             return true;
         }
-        let step = Proposal::MarkDeliveries(MarkDeliveries {
-            node: server.proposer.node,
-            epoch: server.liveness.epoch(),
-            marks,
-        });
-        match lease.propose(step).await.map(|done| done.outcome) {
-            Ok(Outcome::Deliveries { taken, .. }) if !taken.is_empty() => {}
+        let step = MarkDeliveries { node: server.proposer.node, epoch: server.liveness.epoch(), marks };
+        match lease.propose(step).await {
+            Ok(Ok(changed)) if !changed.taken.is_empty() => {}
             Ok(outcome) => {
                 tracing::debug!(?outcome, "cannot finish the deliveries of a failed node");
                 return false;

@@ -11,8 +11,8 @@ use ampora_cluster::origin;
 use ampora_raft::consensus::{Committed, ProposeError};
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{AcquireLease, Proposal};
+use ampora_raft::outcome::{AcquiredLease, Outcome, Rejection};
+use ampora_raft::proposal::{AcquireLease, Command, Proposal, Verdict};
 use ampora_storage::postgres;
 use tokio_util::sync::CancellationToken;
 
@@ -76,17 +76,25 @@ impl LeaseGuard {
         !self.revoked.is_cancelled() && self.server.liveness.epoch() == self.epoch && self.server.may_act()
     }
 
-    /// Submits a proposal fenced by the lease.
+    /// Makes a proposal that is fenced by the lease, and returns its output.
     ///
     /// # Errors
     /// Fails like any proposal, and with `Unavailable` if the lease is not held.
-    pub async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
+    pub async fn propose<C: Command>(&self, command: C) -> Result<Verdict<C>, ProposeError> {
+        Ok(self.submit(command.into()).await?.outcome.into_result())
+    }
+
+    /// Like [`Self::propose`], for a proposal of any kind. Also returns the index of the entry.
+    ///
+    /// # Errors
+    /// See [`Self::propose`].
+    pub async fn submit(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
         if !self.is_held() {
             return Err(ProposeError::Unavailable(format!("the lease {} is not held at the moment", self.name)));
         }
         let proposal = proposal.under_lease(self.name.into(), self.fence);
         let origin = origin::of_node(self.server.proposer.node);
-        let committed = self.server.consensus.propose(origin, proposal).await?;
+        let committed = self.server.consensus.submit(origin, proposal).await?;
         if matches!(committed.outcome, Outcome::Rejected(Rejection::StaleLease(_))) {
             self.revoked.cancel();
             return Err(ProposeError::Unavailable(format!("the lease {} was lost", self.name)));
@@ -154,29 +162,23 @@ async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Dura
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        let proposal = Proposal::AcquireLease(AcquireLease {
+        let proposal = AcquireLease {
             name: name.into(),
             node: server.proposer.node,
             epoch,
             lock_delay_ms: u64::try_from(lock_delay.as_millis()).unwrap_or(u64::MAX),
-        });
+        };
         let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
-            Ok(committed) => {
-                if let Outcome::Lease { fence } = committed.outcome {
-                    count_acquisition(name);
-                    return LeaseGuard {
-                        server: server.clone(),
-                        name,
-                        fence,
-                        epoch,
-                        revoked: CancellationToken::new(),
-                    };
-                }
-                if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
+            Ok(Ok(AcquiredLease { fence })) => {
+                count_acquisition(name);
+                return LeaseGuard { server: server.clone(), name, fence, epoch, revoked: CancellationToken::new() };
+            }
+            Ok(Err(rejection)) => {
+                if matches!(rejection, Rejection::Fenced(_)) {
                     server.liveness.recheck(epoch);
                 }
-                tracing::debug!(lease = name, outcome = ?committed.outcome, "a lease was not granted");
+                tracing::debug!(lease = name, %rejection, "a lease was not granted");
             }
             Err(error) => tracing::debug!(lease = name, %error, "a lease request failed"),
         }

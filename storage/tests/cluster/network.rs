@@ -212,8 +212,8 @@ impl Member {
         self.hooks.snapshots_installed.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
+    pub(crate) async fn submit(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
         let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
-        self.consensus.propose(origin, proposal).await
+        self.consensus.submit(origin, proposal).await
     }
 }

@@ -7,7 +7,7 @@ pub(crate) mod cluster;
 
 use std::sync::Arc;
 
-use ampora_raft::fleet::sizes::entry_bytes;
+use ampora_raft::fleet::sizes::encoded_bytes;
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
@@ -267,7 +267,7 @@ fn the_format_of_proposals_is_unchanged() {
         names.push(name);
         let encoded_len = encode(EnvelopeKind::LogEntry, &entry).unwrap().len();
         assert!(
-            encoded_len <= entry_bytes(&entry) + 13, // the envelope adds 13 bytes
+            encoded_len <= encoded_bytes(&entry) + 13, // the envelope adds 13 bytes
             "the counted size of {kind} is too small"
         );
     }

@@ -7,9 +7,8 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::dispatches::mark_deliveries::finished;
-use crate::fleet::sizes::{NUMBER, UID};
 use crate::ids::{Fence, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState};
 
@@ -29,20 +28,12 @@ pub struct ForgetAgent {
 }
 
 impl Command for ForgetAgent {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        UID + 1 + NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Removal;
 
     /// Removes an agent. A connected agent is only removed if `fence` is that of its session, which then ends.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         let Self { agent: uid, fence } = *self;
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
         if let Some(current) = fleet.valid_session(agent) {
@@ -60,7 +51,7 @@ impl Command for ForgetAgent {
         ]);
         cx.audit("agent.forget", &uid, before, Json::Null);
         let is_removed = fleet.forget(cx, uid);
-        Ok(Outcome::Removed { count: u32::from(is_removed), more: !is_removed })
+        Ok(Removal { count: u32::from(is_removed), more: !is_removed })
     }
 }
 

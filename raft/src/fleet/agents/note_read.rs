@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{HASH, UID};
 use crate::ids::{BodyHash, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Records that an operator reads unredacted data.
@@ -33,19 +32,11 @@ pub enum RawBody {
 }
 
 impl Command for NoteRead {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        UID + 1 + 1 + HASH
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         if fleet.agent(self.agent).is_none() {
             return Err(Rejection::UnknownAgent(self.agent));
         }
@@ -56,6 +47,6 @@ impl Command for NoteRead {
         };
         let details = Json::object([("body", Json::from(body)), ("hash", Json::or_null(self.hash.map(Json::text)))]);
         cx.audit("agent.read_raw", &self.agent, Json::Null, details);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

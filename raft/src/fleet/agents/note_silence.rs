@@ -7,9 +7,8 @@ use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::OPS_MAX;
-use crate::fleet::sizes::{NUMBER, UID};
 use crate::ids::{Fence, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AgentRecord, Silence};
 
@@ -30,20 +29,12 @@ pub enum SilenceNote {
 }
 
 impl Command for NoteSilence {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + self.notes.len() * (UID + 2 * NUMBER + 2)
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Applies the notes. A note is ignored if its fence belongs to a different session of the agent.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let notes = &self.notes;
         if notes.len() > OPS_MAX {
             return Err(Rejection::TooLarge("silent agents".into()));
@@ -59,7 +50,7 @@ impl Command for NoteSilence {
             };
             cx.effect(Effect::AgentChanged { uid, may_change_group: false });
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

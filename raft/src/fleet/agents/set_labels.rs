@@ -14,10 +14,10 @@ use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
-use crate::fleet::sizes::{NUMBER, UID, record_bytes, text_bytes};
+use crate::fleet::sizes::record_bytes;
 use crate::fleet::tokens::create_enrollment_token::labels_fit;
 use crate::ids::InstanceUid;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::AgentRecord;
 
@@ -32,21 +32,11 @@ pub struct SetLabels {
 }
 
 impl Command for SetLabels {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let labels = self.labels.iter();
-        let labels = labels.map(|(key, value)| text_bytes(key) + text_bytes(value));
-        UID + NUMBER + labels.sum::<usize>()
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let mut labels = validated_labels(self)?;
         labels.extend(fleet.token_labels(self.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
@@ -56,7 +46,7 @@ impl Command for SetLabels {
         let stored = fleet.agent(self.agent);
         let stored = stored.ok_or(Rejection::UnknownAgent(self.agent))?;
         if stored.server_labels == labels {
-            return Ok(Outcome::Done);
+            return Ok(());
         }
         let mut agent = (**stored).clone();
         agent.server_labels = labels;
@@ -68,7 +58,7 @@ impl Command for SetLabels {
         agent.last_change_ms = cx.wall_ms;
         fleet.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged { uid: self.agent, may_change_group: true });
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

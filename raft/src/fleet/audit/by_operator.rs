@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::TEXT_BYTES_MAX;
-use crate::fleet::sizes::text_bytes;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, Proposal, ProposerKind, deserialize_inner};
 
@@ -22,17 +21,9 @@ pub struct ByOperator {
 }
 
 impl Command for ByOperator {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.from) + 1 + self.proposal.size()
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Outcome;
 
     /// Performs an operator's proposal and appends the audit record of its changes. `from` is the operator's address.
     fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {

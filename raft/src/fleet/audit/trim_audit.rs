@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::AUDIT_TRIM_MAX;
-use crate::fleet::sizes::NUMBER;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Drops the oldest audit records.
@@ -19,35 +18,27 @@ pub struct TrimAudit {
 }
 
 impl Command for TrimAudit {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        2 * NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Removes `count` records, starting with `first`. Does nothing if they have already been removed.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { first, count } = *self;
         let mut head = (*fleet.audit_head).clone();
         if head.last == 0 || head.first != first {
-            return Ok(Outcome::Done);
+            return Ok(());
         }
         let stored_count = (head.last + 1).saturating_sub(first);
         let count = u64::from(count.min(AUDIT_TRIM_MAX)).min(stored_count);
         if count == 0 {
-            return Ok(Outcome::Done);
+            return Ok(());
         }
         for seq in first..first + count {
             fleet.audit_records.remove(cx, seq);
         }
         head.first += count;
         fleet.audit_head.set(cx, head);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -9,8 +9,7 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::KEY_BYTES_MAX;
-use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::LastBackup;
 
@@ -24,25 +23,17 @@ pub struct NoteBackup {
 }
 
 impl Command for NoteBackup {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + 2 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { ref name, backup } = *self;
         check_length(name, KEY_BYTES_MAX, "name of a backup")?;
         fleet.last_backup.set(cx, backup);
         let after = Json::object([("index", Json::from(backup.index))]);
         fleet.record_event(cx, "backup", ("backup.save", name), after);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

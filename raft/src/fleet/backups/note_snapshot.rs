@@ -8,8 +8,7 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::KEY_BYTES_MAX;
-use crate::fleet::sizes::text_bytes;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Records that an operator takes or reads a snapshot.
@@ -31,19 +30,11 @@ pub enum SnapshotStep {
 }
 
 impl Command for NoteSnapshot {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.id) + 1
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         check_length(&self.id, KEY_BYTES_MAX, "id of a snapshot")?;
         let action = match self.step {
             SnapshotStep::Take => "snapshot.take",
@@ -52,6 +43,6 @@ impl Command for NoteSnapshot {
         let lineage = format!("{:032x}", fleet.meta.lineage);
         let details = Json::object([("lineage", Json::from(&*lineage))]);
         cx.audit(action, &self.id, Json::Null, details);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

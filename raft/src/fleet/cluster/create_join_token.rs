@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, KEY_BYTES_MAX};
-use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::JoinToken;
 use crate::time::DeadlineTime;
@@ -22,19 +21,11 @@ pub struct CreateJoinToken {
 }
 
 impl Command for CreateJoinToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<str>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        join_token_bytes(&self.token)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<str>, Rejection> {
         let new_token = &self.token;
         check_length(&new_token.id, KEY_BYTES_MAX, "id of a token")?;
         if new_token.uses == 0 || new_token.uses > JOIN_USES_MAX {
@@ -55,7 +46,7 @@ impl Command for CreateJoinToken {
         let after = Json::from(&token);
         cx.audit("join_token.create", &token.id, Json::Null, after);
         fleet.put_join_token(cx, token);
-        Ok(Outcome::JoinToken(Arc::clone(&new_token.id)))
+        Ok(Arc::clone(&new_token.id))
     }
 }
 
@@ -67,9 +58,4 @@ impl Fleet {
         let oldest = expired.min_by(|a, b| (a.expires_at, &a.id).cmp(&(b.expires_at, &b.id)));
         oldest.map(|token| Arc::clone(&token.id))
     }
-}
-
-fn join_token_bytes(token: &JoinToken) -> usize {
-    let redeemed = NUMBER + token.redeemed.len() * (HASH + NUMBER);
-    text_bytes(&token.id) + HASH + 3 * NUMBER + text_bytes(&token.created_by) + redeemed
 }

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::text_bytes;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Revokes a join token.
@@ -19,26 +18,18 @@ pub struct DeleteJoinToken {
 }
 
 impl Command for DeleteJoinToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.id)
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Revokes a join token. Nodes that joined with it stay members.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let id = &self.id;
         let token = fleet.join_tokens.get(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
         cx.audit("join_token.delete", id, before, Json::Null);
         fleet.join_tokens.remove(cx, id);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

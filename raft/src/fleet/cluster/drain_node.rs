@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Liveness;
 
@@ -21,21 +20,13 @@ pub struct DrainNode {
 }
 
 impl Command for DrainNode {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        2 * NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Starts the shutdown of a node. The node keeps its agent sessions until it releases them, and must renew its
     /// liveness lease until then.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { node, epoch } = *self;
         if fleet.live_node(node, epoch).is_none() {
             return Err(Rejection::Fenced(epoch));
@@ -47,6 +38,6 @@ impl Command for DrainNode {
             cx.effect(Effect::NodeChanged { node });
         }
         fleet.release_leases(cx, node);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
 use crate::fleet::{FIRST_LEVEL, Fleet};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Sets the lineage: the random id of the cluster's log. Rejected if the lineage is already set.
@@ -17,19 +17,11 @@ pub struct Initialize {
 }
 
 impl Command for Initialize {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        17
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let lineage = self.lineage;
         if fleet.meta.lineage != 0 {
             return Err(Rejection::AlreadyInitialized);
@@ -38,6 +30,6 @@ impl Command for Initialize {
         meta.lineage = lineage;
         meta.feature_level = meta.feature_level.max(FIRST_LEVEL);
         meta.founded_ms = cx.wall_ms;
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Announces a new leader, and starts a grace period during which no node is marked dead.
@@ -17,23 +16,15 @@ pub struct LeaderStart {
 }
 
 impl Command for LeaderStart {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let grace_ms = self.grace_ms;
         let mut head = (*fleet.cluster_head).clone();
         head.floor_ms = head.floor_ms.max(cx.time_ms.saturating_add(grace_ms));
         fleet.cluster_head.set(cx, head);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Completes the orderly shutdown of a node.
@@ -21,24 +20,16 @@ pub struct LeaveNode {
 }
 
 impl Command for LeaveNode {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        2 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { node, epoch } = *self;
         let record = fleet.live_node(node, epoch).map(Arc::clone);
         let record = record.ok_or(Rejection::Fenced(epoch))?;
         fleet.mark_node_dead(cx, Arc::unwrap_or_clone(record));
         fleet.release_leases(cx, node);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::DOWNTIME_MAX_MS;
-use crate::fleet::sizes::NUMBER;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Downtime;
 use crate::time::DeadlineTime;
@@ -24,20 +23,12 @@ pub struct NoteClock {
 }
 
 impl Command for NoteClock {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        1 + NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let previous = *fleet.downtime;
         let mut added_ms = 0;
         // Downtime is measured when a new leader begins its term, provided that a wall time was recorded before.
@@ -49,7 +40,7 @@ impl Command for NoteClock {
         let downtime =
             Downtime { total_ms: previous.total_ms.saturating_add(added_ms), wall_ms: self.wall_ms, at_ms: cx.time_ms };
         fleet.downtime.set(cx, downtime);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

@@ -9,10 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
 use crate::fleet::limits::CONFIRMED_MAX;
-use crate::fleet::sizes::{NUMBER, UID};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::LogProgress;
 
@@ -30,21 +29,13 @@ pub struct NoteProgress {
 }
 
 impl Command for NoteProgress {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + self.confirmed.len() * 2 * NUMBER + 1 + NUMBER + UID + 1
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Updates the confirmed indices. They only grow, except that an index of 0 resets a member that starts again with
     /// an empty log.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         if self.confirmed.len() > CONFIRMED_MAX {
             return Err(limit_reached("members of a note", CONFIRMED_MAX));
         }
@@ -60,7 +51,7 @@ impl Command for NoteProgress {
             }
         }
         fleet.log_progress.set(cx, LogProgress { confirmed: confirmed.into_iter().take(CONFIRMED_MAX).collect() });
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::TEXT_BYTES_MAX;
-use crate::fleet::sizes::peer_bytes;
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Peer;
 
@@ -19,19 +18,11 @@ pub struct PutPeer {
 }
 
 impl Command for PutPeer {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        peer_bytes(&self.peer)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let peer = &self.peer;
         check_length(&peer.address, TEXT_BYTES_MAX, "address of a node")?;
         if fleet.nodes.get(&peer.id).is_none() && fleet.peers.get(&peer.id).is_none() {
@@ -48,7 +39,7 @@ impl Command for PutPeer {
             Some(_) | None => {}
         }
         fleet.put_peer_record(cx, peer.clone());
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

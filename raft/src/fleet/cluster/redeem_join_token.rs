@@ -10,10 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{NODE_ID_MAX, NODES_MAX, TEXT_BYTES_MAX};
-use crate::fleet::sizes::{HASH, peer_bytes, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Admission, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{JoinToken, Peer};
 
@@ -29,19 +28,11 @@ pub struct RedeemJoinToken {
 }
 
 impl Command for RedeemJoinToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Admission;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        HASH + peer_bytes(&self.peer) + text_bytes(&self.name)
-    }
-
-    fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
+    fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Admission, Rejection> {
         let Self { hash, peer: joiner, name } = self;
         check_length(&joiner.address, TEXT_BYTES_MAX, "address of a node")?;
         check_length(name, TEXT_BYTES_MAX, "name of a node")?;
@@ -85,7 +76,7 @@ impl Command for RedeemJoinToken {
         head.next_node = fleet.next_node_id();
         fleet.cluster_head.set(cx, head);
         fleet.append_audit_record(cx);
-        Ok(fleet.joined_outcome(node))
+        Ok(fleet.admission(node))
     }
 }
 
@@ -96,16 +87,16 @@ impl Fleet {
     }
 
     /// Handles a repeated join. The response may have been lost, or the node may have a new address.
-    fn join_again(&mut self, cx: &mut Context<'_>, node: NodeId, joiner: &Peer) -> Result<Outcome, Rejection> {
+    fn join_again(&mut self, cx: &mut Context<'_>, node: NodeId, joiner: &Peer) -> Result<Admission, Rejection> {
         if joiner.id != NodeId(0) && joiner.id != node {
             return Err(Rejection::PeerKeyTaken(node));
         }
         let peer = Peer { id: node, ..joiner.clone() };
         self.put_peer_record(cx, peer);
-        Ok(self.joined_outcome(node))
+        Ok(self.admission(node))
     }
 
-    fn joined_outcome(&self, node: NodeId) -> Outcome {
-        Outcome::Joined { node, lineage: self.meta.lineage }
+    fn admission(&self, node: NodeId) -> Admission {
+        Admission { node, lineage: self.meta.lineage }
     }
 }

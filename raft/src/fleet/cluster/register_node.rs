@@ -12,9 +12,8 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{NODES_MAX, TEXT_BYTES_MAX};
-use crate::fleet::sizes::{NUMBER, text_bytes};
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Registration, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Node;
 
@@ -34,20 +33,11 @@ pub struct RegisterNode {
 }
 
 impl Command for RegisterNode {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Registration;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let texts = [&self.name, &self.version, &self.opamp_address, &self.admin_address];
-        NUMBER + texts.into_iter().map(|value| text_bytes(value)).sum::<usize>()
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Registration, Rejection> {
         for text in [&self.name, &self.version, &self.opamp_address, &self.admin_address] {
             check_length(text, TEXT_BYTES_MAX, "text of a node")?;
         }
@@ -81,6 +71,6 @@ impl Command for RegisterNode {
             let after = Json::object([("node", Json::from(self.node.0))]);
             fleet.record_event(cx, "cluster", ("node.up", &self.name), after);
         }
-        Ok(Outcome::Registered { epoch })
+        Ok(Registration { epoch })
     }
 }

@@ -6,9 +6,8 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::REMOVED_MAX;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Removes a node that is no longer a member. Its sessions and leases become void, and its id is never reused.
@@ -19,20 +18,12 @@ pub struct RemoveNode {
 }
 
 impl Command for RemoveNode {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Removes a node. The proposer must ensure that it is no longer a member of the cluster.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let node = self.node;
         if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
@@ -42,7 +33,7 @@ impl Command for RemoveNode {
         let before = Json::object([("address", Json::or_null(address)), ("name", Json::or_null(name))]);
         cx.audit("node.remove", &node, before, Json::Null);
         fleet.retire_node(cx, node);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Raises the feature level to one that every node supports.
@@ -17,21 +16,13 @@ pub struct SetFeatureLevel {
 }
 
 impl Command for SetFeatureLevel {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Raises the feature level. Only the current nodes are checked here; a node that joins later is checked when it
     /// joins.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let level = self.level;
         let current = fleet.meta.feature_level;
         if level < current {
@@ -46,6 +37,6 @@ impl Command for SetFeatureLevel {
             cx.audit("feature_level.set", &level, to_json(current), to_json(level));
             fleet.meta_mut().feature_level = level;
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

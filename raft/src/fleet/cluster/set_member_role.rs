@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{MemberNote, MemberRole};
 
@@ -26,19 +25,11 @@ pub struct SetMemberRole {
 }
 
 impl Command for SetMemberRole {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + 2
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { node, before, role } = *self;
         if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
@@ -59,6 +50,6 @@ impl Command for SetMemberRole {
         } else if !was_demoted {
             fleet.member_notes.put(cx, node, MemberNote::Demoted);
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

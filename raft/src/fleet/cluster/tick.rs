@@ -12,9 +12,8 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, RENEWALS_MAX};
-use crate::fleet::sizes::NUMBER;
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, TickResult};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Liveness;
 
@@ -32,19 +31,11 @@ pub struct Tick {
 }
 
 impl Command for Tick {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = TickResult;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        2 * NUMBER + self.renewals.len() * 2 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<TickResult, Rejection> {
         let Self { ttl_ms, ref renewals } = *self;
         if renewals.len() > RENEWALS_MAX {
             return Err(Rejection::TooLarge("renewals of a tick".into()));
@@ -62,7 +53,7 @@ impl Command for Tick {
         if cx.time_ms >= fleet.cluster_head.floor_ms {
             fleet.mark_expired_nodes_dead(cx);
         }
-        Ok(Outcome::Ticked { fenced })
+        Ok(TickResult { fenced })
     }
 }
 

@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, RequestedTransfer};
 use crate::proposal::{Command, ProposerKind};
 
 /// Records a transfer of leadership. The node that proposed it carries it out.
@@ -25,21 +24,13 @@ pub struct TransferLeader {
 }
 
 impl Command for TransferLeader {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        3 * NUMBER + 2
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = RequestedTransfer;
 
     /// Records a request to transfer leadership from the node `before` to the node `to`, or to any node if `to` is
     /// `None`.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<RequestedTransfer, Rejection> {
         let Self { before: from, to, term } = *self;
         let is_unknown = |node: &NodeId| fleet.nodes.get(node).is_none() && fleet.peers.get(node).is_none();
         if let Some(unknown) = to.filter(is_unknown) {
@@ -53,6 +44,6 @@ impl Command for TransferLeader {
             let target = to.map_or_else(|| "any".to_owned(), |node| node.to_string());
             cx.audit("leader.transfer", &target, to_json(from), to_json(to));
         }
-        Ok(Outcome::LeaderAsked { term })
+        Ok(RequestedTransfer { term })
     }
 }

@@ -13,10 +13,10 @@ use crate::fleet::limits::{
     CONFIGURATIONS_MAX, DETAIL_BYTES_MAX, FILE_NAMES_BYTES_MAX, FILES_MAX, KEY_BYTES_MAX, VERSION_LIST_BYTES_MAX,
     VERSIONS_MAX,
 };
-use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
+use crate::fleet::sizes::encoded_bytes;
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::ConfigHash;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, StoredVersion};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{BodyMeta, Configuration, FileMeta, Version};
 
@@ -36,21 +36,11 @@ pub struct CreateVersion {
 }
 
 impl Command for CreateVersion {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = StoredVersion;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let files = self.files.iter();
-        let files = files.map(|file| text_bytes(&file.name) + text_bytes(&file.content_type) + NUMBER);
-        text_bytes(&self.configuration) + HASH + 2 * NUMBER + files.sum::<usize>() + text_bytes(&self.comment)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredVersion, Rejection> {
         let current = fleet.configurations.get(&self.configuration).map_or(0, |stored| stored.newest);
         if let Some(expected) = self.after.filter(|expected| *expected != current) {
             return Err(Rejection::RevisionMismatch { current: current.into(), expected: expected.into() });
@@ -60,7 +50,7 @@ impl Command for CreateVersion {
         if let Some(stored) = &stored
             && let Some(version) = newest_version(stored).filter(|v| v.hash == self.hash)
         {
-            return Ok(Outcome::Version { version: Arc::clone(version), created: false });
+            return Ok(StoredVersion { version: Arc::clone(version), created: false });
         }
         let body = match fleet.bodies.get(&self.hash) {
             Some(body) if body.is_complete() => (**body).clone(),
@@ -82,8 +72,7 @@ impl Command for CreateVersion {
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
         });
-        let list_bytes = configuration.versions.iter().map(|old| version_bytes(old)).sum::<usize>();
-        if list_bytes + version_bytes(&version) > VERSION_LIST_BYTES_MAX {
+        if encoded_bytes(&(&configuration.versions, &version)) > VERSION_LIST_BYTES_MAX {
             return Err(limit_reached("bytes of a version list", VERSION_LIST_BYTES_MAX));
         }
         cx.audit("version.create", &format_args!("{}@{number}", configuration.name), Json::Null, Json::from(&*version));
@@ -92,7 +81,7 @@ impl Command for CreateVersion {
         let references = body.references.saturating_add(1);
         fleet.put_body(cx, self.hash, BodyMeta { references, ..body });
         fleet.put_configuration(cx, configuration);
-        Ok(Outcome::Version { version, created: true })
+        Ok(StoredVersion { version, created: true })
     }
 }
 
@@ -107,7 +96,7 @@ fn check_limits(proposal: &CreateVersion) -> Result<(), Rejection> {
     if proposal.files.len() > FILES_MAX {
         return Err(Rejection::TooLarge("number of files".into()));
     }
-    if files_bytes(&proposal.files) > FILE_NAMES_BYTES_MAX {
+    if encoded_bytes(&proposal.files) > FILE_NAMES_BYTES_MAX {
         return Err(Rejection::TooLarge("names of files".into()));
     }
     Ok(())
@@ -119,14 +108,4 @@ fn next_number(configuration: &Configuration) -> Result<u32, Rejection> {
         return Err(limit_error());
     }
     configuration.newest.checked_add(1).ok_or_else(limit_error)
-}
-
-/// An upper bound for the size of an encoded list of files. Each file needs at most 27 bytes besides its two texts.
-fn files_bytes(files: &[FileMeta]) -> usize {
-    files.iter().map(|file| file.name.len() + file.content_type.len() + 27).sum()
-}
-
-/// An upper bound for the size of an encoded version: four numbers, a hash, two texts and the files.
-fn version_bytes(version: &Version) -> usize {
-    90 + version.comment.len() + version.created_by.len() + files_bytes(&version.files)
 }

@@ -10,8 +10,7 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::retention::BODY_ROWS;
-use crate::fleet::sizes::text_bytes;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 
 /// Removes a configuration that no group uses. Takes several entries if it has many versions.
@@ -22,19 +21,11 @@ pub struct DeleteConfiguration {
 }
 
 impl Command for DeleteConfiguration {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Removal;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         let name = &self.name;
         let stored = fleet.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
@@ -63,7 +54,7 @@ impl Command for DeleteConfiguration {
         } else {
             fleet.remove_configuration(cx, name);
         }
-        Ok(Outcome::Removed { count: u32::try_from(count).unwrap_or(u32::MAX), more })
+        Ok(Removal { count: u32::try_from(count).unwrap_or(u32::MAX), more })
     }
 }
 

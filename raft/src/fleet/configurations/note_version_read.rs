@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Records that an operator reads a configuration version unredacted.
@@ -24,19 +23,11 @@ pub struct NoteVersionRead {
 }
 
 impl Command for NoteVersionRead {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.configuration) + 2 * NUMBER + 1
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let name = &self.configuration;
         let stored = fleet.configuration(name);
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
@@ -57,6 +48,6 @@ impl Command for NoteVersionRead {
             hash_of(other)?;
         }
         cx.audit("configuration.read_raw", name, Json::Null, details);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
 use crate::fleet::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_BODIES_MAX};
-use crate::fleet::sizes::{HASH, NUMBER, slice_bytes};
 use crate::fleet::{Fleet, first};
 use crate::ids::ConfigHash;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::BodyMeta;
 
@@ -27,19 +26,11 @@ pub struct StageBody {
 }
 
 impl Command for StageBody {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Preparation
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Preparation;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        HASH + 2 * NUMBER + slice_bytes(&self.bytes)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         if self.bytes.len() > BODY_PART_BYTES_MAX || self.parts > BODY_PARTS_MAX {
             return Err(Rejection::TooLarge("part of a body".into()));
         }
@@ -63,7 +54,7 @@ impl Command for StageBody {
         };
         let part_bit = 1 << self.part;
         if body.present & part_bit != 0 {
-            return Ok(Outcome::Done);
+            return Ok(());
         }
         let size = body.size as usize + self.bytes.len();
         body.size = u32::try_from(size)
@@ -78,7 +69,7 @@ impl Command for StageBody {
         {
             fleet.remove_body(cx, oldest);
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

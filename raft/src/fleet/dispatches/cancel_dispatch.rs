@@ -5,15 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::expand_dispatch::deliveries_outcome;
+use super::expand_dispatch::changed_deliveries;
 use super::mark_deliveries::finished;
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::DELIVERIES_STEP;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::DispatchId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryState, DispatchState, StopReason};
 
@@ -25,19 +24,11 @@ pub struct CancelDispatch {
 }
 
 impl Command for CancelDispatch {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ChangedDeliveries;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         fleet.cancel_dispatch(cx, self.dispatch)
     }
 }
@@ -47,7 +38,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         id: DispatchId,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<ChangedDeliveries, Rejection> {
         let dispatch = self.dispatches.get(&id).ok_or(Rejection::UnknownDispatch(id))?;
         let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
@@ -70,6 +61,6 @@ impl Fleet {
         if is_expanding {
             self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
         }
-        Ok(deliveries_outcome(queued.len(), has_more))
+        Ok(changed_deliveries(queued.len(), has_more))
     }
 }

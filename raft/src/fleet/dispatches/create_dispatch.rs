@@ -13,10 +13,9 @@ use crate::fleet::limits::{
     DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX, MESSAGE_BYTES_MAX,
     SELECTOR_BYTES_MAX,
 };
-use crate::fleet::sizes::{NUMBER, UID, slice_bytes, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchState, Selection,
@@ -37,19 +36,11 @@ pub struct CreateDispatch {
 }
 
 impl Command for CreateDispatch {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<Dispatch>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        2 + action_bytes(&self.action) + target_bytes(&self.target) + 2 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<Dispatch>, Rejection> {
         check_action(&self.action)?;
         fleet.check_target(self)?;
         fleet.check_capacity()?;
@@ -83,7 +74,7 @@ impl Command for CreateDispatch {
             fleet.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));
         }
         let created = fleet.dispatches.get(&id).cloned();
-        created.map(Outcome::Dispatch).ok_or(Rejection::UnknownDispatch(id))
+        created.ok_or(Rejection::UnknownDispatch(id))
     }
 }
 
@@ -172,29 +163,5 @@ pub(in crate::fleet) fn new_delivery(
         finished_ms: finished.then_some(cx.wall_ms),
         sent_by: None,
         sent_hash: None,
-    }
-}
-
-fn target_bytes(target: &Target) -> usize {
-    match target {
-        Target::Agent(_) => UID,
-        Target::Selector(selector) => selector.bytes(),
-        Target::Bulk(bulk) => {
-            let selection = match &bulk.selection {
-                Selection::Selector(selector) => selector.bytes(),
-                Selection::Agents => 0,
-                Selection::Filter { text: filter, .. } => text_bytes(filter) + NUMBER,
-            };
-            4 + selection + 6 * NUMBER + bulk.progress.unhealthy.len() * UID
-        }
-    }
-}
-
-fn action_bytes(action: &Action) -> usize {
-    match action {
-        Action::Restart | Action::PushConfig => 0,
-        Action::CustomMessage { capability, message_type, data } => {
-            text_bytes(capability) + text_bytes(message_type) + slice_bytes(data)
-        }
     }
 }

@@ -7,10 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::create_dispatch::{new_delivery, supports_action};
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
-use crate::fleet::sizes::{NUMBER, UID};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState};
 
@@ -24,20 +23,12 @@ pub struct ExpandDispatch {
 }
 
 impl Command for ExpandDispatch {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + 1 + UID
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ChangedDeliveries;
 
     /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `cursor`.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let Self { dispatch: id, cursor: expected_cursor } = *self;
         let dispatch = fleet.dispatches.get(&id).ok_or(Rejection::UnknownDispatch(id))?;
         if dispatch.state != (DispatchState::Expanding { cursor: expected_cursor })
@@ -63,7 +54,7 @@ impl Command for ExpandDispatch {
             dispatch.state =
                 if step.more { DispatchState::Expanding { cursor: step.cursor } } else { DispatchState::Active };
         });
-        Ok(deliveries_outcome(step.matching.len(), step.more))
+        Ok(changed_deliveries(step.matching.len(), step.more))
     }
 }
 
@@ -109,7 +100,7 @@ impl Fleet {
 }
 
 /// The outcome of a step that changed `count` deliveries.
-pub(in crate::fleet) fn deliveries_outcome(count: usize, more: bool) -> Outcome {
+pub(in crate::fleet) fn changed_deliveries(count: usize, more: bool) -> ChangedDeliveries {
     let count = u16::try_from(count).unwrap_or(u16::MAX);
-    Outcome::Deliveries { taken: (0..count).collect(), more }
+    ChangedDeliveries { taken: (0..count).collect(), more }
 }

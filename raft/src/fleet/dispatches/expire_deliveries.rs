@@ -4,13 +4,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::expand_dispatch::deliveries_outcome;
+use super::expand_dispatch::changed_deliveries;
 use super::mark_deliveries::finished;
 use crate::fleet::context::Context;
 use crate::fleet::limits::DELIVERIES_STEP;
-use crate::fleet::sizes::NUMBER;
 use crate::fleet::{Fleet, first};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::DeliveryState;
 
@@ -25,19 +24,11 @@ pub struct ExpireDeliveries {
 }
 
 impl Command for ExpireDeliveries {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ChangedDeliveries;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let limit = usize::from(self.limit).min(DELIVERIES_STEP);
         let mut expired = 0;
         while let Some((deadline, id)) = first(&fleet.derived.expiry) {
@@ -45,7 +36,7 @@ impl Command for ExpireDeliveries {
                 break;
             }
             if expired >= limit || cx.rows_left() < ROWS_PER_EXPIRY {
-                return Ok(deliveries_outcome(expired, true));
+                return Ok(changed_deliveries(expired, true));
             }
             let next = fleet.queued_agents(id).next();
             let Some(delivery) = next.and_then(|uid| fleet.delivery(id, uid)) else {
@@ -55,6 +46,6 @@ impl Command for ExpireDeliveries {
             fleet.put_delivery(cx, delivery);
             expired += 1;
         }
-        Ok(deliveries_outcome(expired, false))
+        Ok(changed_deliveries(expired, false))
     }
 }

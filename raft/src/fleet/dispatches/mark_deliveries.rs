@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DETAIL_BYTES_MAX, MARKS_MAX};
-use crate::fleet::sizes::{HASH, NUMBER, UID, text_bytes};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Delivery, DeliveryError, DeliveryState};
 
@@ -58,19 +57,11 @@ pub enum MarkTo {
 }
 
 impl Command for MarkDeliveries {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ChangedDeliveries;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        3 * NUMBER + self.marks.iter().map(mark_bytes).sum::<usize>()
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         if self.marks.len() > MARKS_MAX {
             return Err(Rejection::TooLarge("marks".into()));
         }
@@ -82,14 +73,14 @@ impl Command for MarkDeliveries {
         let mut taken = Vec::new();
         for (index, mark) in (0_u16..).zip(&self.marks) {
             if cx.rows_left() < ROWS_PER_MARK {
-                return Ok(Outcome::Deliveries { taken, more: true });
+                return Ok(ChangedDeliveries { taken, more: true });
             }
             if let Some(delivery) = fleet.delivery_after_mark(cx, proposer, mark) {
                 fleet.put_delivery(cx, delivery);
                 taken.push(index);
             }
         }
-        Ok(Outcome::Deliveries { taken, more: false })
+        Ok(ChangedDeliveries { taken, more: false })
     }
 }
 
@@ -177,13 +168,4 @@ fn failed(error: &DeliveryError) -> DeliveryState {
         | DeliveryError::Offline
         | DeliveryError::AgentForgotten => error.clone(),
     })
-}
-
-fn mark_bytes(mark: &Mark) -> usize {
-    let to = match &mark.to {
-        MarkTo::Sent { .. } => NUMBER + 1 + HASH,
-        MarkTo::Failed(DeliveryError::AgentFailed(error)) => 1 + text_bytes(error),
-        MarkTo::Succeeded | MarkTo::Failed(_) => 1,
-    };
-    NUMBER + UID + 1 + to
 }

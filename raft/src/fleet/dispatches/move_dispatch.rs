@@ -9,14 +9,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::create_dispatch::new_delivery;
-use super::expand_dispatch::deliveries_outcome;
+use super::expand_dispatch::changed_deliveries;
 use super::mark_deliveries::finished;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
-use crate::fleet::sizes::{NUMBER, UID};
 use crate::ids::{DispatchId, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason, Target,
@@ -70,19 +69,11 @@ impl DispatchMove {
 }
 
 impl Command for MoveDispatch {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ChangedDeliveries;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        dispatch_move_bytes(&self.to)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let Self { dispatch: id, ref to } = *self;
         let (agents, unhealthy) = to.agent_lists();
         if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
@@ -166,7 +157,7 @@ impl Fleet {
         id: DispatchId,
         agents: &[InstanceUid],
         missing: usize,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<ChangedDeliveries, Rejection> {
         let available = self.make_room_for_deliveries(cx)?;
         let mut added = 0;
         for uid in agents {
@@ -174,7 +165,7 @@ impl Fleet {
                 continue;
             }
             if added == available {
-                return Ok(deliveries_outcome(added, true));
+                return Ok(changed_deliveries(added, true));
             }
             let state = match self.agent(*uid) {
                 Some(_) => DeliveryState::Held,
@@ -186,11 +177,16 @@ impl Fleet {
         if added == missing {
             self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
         }
-        Ok(deliveries_outcome(added, false))
+        Ok(changed_deliveries(added, false))
     }
 
     /// Moves the held deliveries of these agents to the queue, so that they can be sent.
-    fn release_deliveries(&mut self, cx: &mut Context<'_>, id: DispatchId, agents: &[InstanceUid]) -> Outcome {
+    fn release_deliveries(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        agents: &[InstanceUid],
+    ) -> ChangedDeliveries {
         let mut released = 0;
         for uid in agents {
             if let Some(held) = self.delivery(id, *uid)
@@ -201,11 +197,11 @@ impl Fleet {
                 released += 1;
             }
         }
-        deliveries_outcome(released, false)
+        changed_deliveries(released, false)
     }
 
     /// Fails the unsent deliveries of those `agents` that are not connected.
-    fn skip_offline(&mut self, cx: &mut Context<'_>, id: DispatchId, agents: &[InstanceUid]) -> Outcome {
+    fn skip_offline(&mut self, cx: &mut Context<'_>, id: DispatchId, agents: &[InstanceUid]) -> ChangedDeliveries {
         let mut skipped = 0;
         for uid in agents {
             if let Some(delivery) = self.delivery(id, *uid)
@@ -217,11 +213,6 @@ impl Fleet {
                 skipped += 1;
             }
         }
-        deliveries_outcome(skipped, false)
+        changed_deliveries(skipped, false)
     }
-}
-
-fn dispatch_move_bytes(to: &DispatchMove) -> usize {
-    let (agents, unhealthy) = to.agent_lists();
-    1 + 4 * NUMBER + (agents.len() + unhealthy.len()) * UID
 }

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::RolloutState;
 
@@ -22,24 +21,16 @@ pub struct DeleteGroup {
 }
 
 impl Command for DeleteGroup {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + 1 + NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { ref name, revision } = *self;
         let group = fleet.group_at_revision(name, revision)?;
         cx.audit("group.delete", name, Json::from(&*group), Json::Null);
         fleet.remove_group(cx, name);
         fleet.end_rollout(cx, name, RolloutState::Cancelled, "the group was deleted");
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

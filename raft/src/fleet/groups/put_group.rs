@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::context::{Context, check_length, check_selector_size};
 use crate::fleet::limits::{GROUPS_MAX, KEY_BYTES_MAX};
 use crate::fleet::rollouts::assignment::{DesiredAssignment, plan_assignment};
-use crate::fleet::sizes::{NUMBER, rendered_bytes, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::ConfigHash;
 use crate::mutants::{self, Mutant};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, StoredGroup};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Group, Pace, Variables, VersionRef};
 use crate::selector::Selector;
@@ -66,30 +65,11 @@ pub enum Assign {
 }
 
 impl Command for PutGroup {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = StoredGroup;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let assign = match &self.assign {
-            Assign::Keep | Assign::Nothing => 0,
-            Assign::Version { configuration, .. } => text_bytes(configuration) + 1 + NUMBER,
-        };
-        let selector = self.selector.as_ref().map_or(0, |selector| selector.bytes());
-        text_bytes(&self.name)
-            + 2 * NUMBER
-            + 6
-            + selector
-            + assign
-            + 1
-            + self.rendered.as_deref().map_or(0, rendered_bytes)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredGroup, Rejection> {
         fleet.put_group(cx, self)
     }
 }
@@ -104,7 +84,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         request: &PutGroup,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<StoredGroup, Rejection> {
         let rendered = request.rendered.as_deref();
         check_length(&request.name, KEY_BYTES_MAX, "name")?;
         request.selector.as_ref().map_or(Ok(()), check_selector_size)?;
@@ -159,7 +139,7 @@ impl Fleet {
         let created = stored.is_none();
         // Dropping a rendering that is no longer needed is not a change.
         if let Some(old) = old.filter(|old| **old == Group { renderings: old.renderings.clone(), ..group.clone() }) {
-            return Ok(Outcome::Group { group: Arc::new(old.clone()), created });
+            return Ok(StoredGroup { group: Arc::new(old.clone()), created });
         }
         group.revision = cx.index;
         group.changed_ms = cx.wall_ms;
@@ -171,7 +151,7 @@ impl Fleet {
             self.put_rollout(cx, rollout);
         }
         self.record_target_change(cx, stored.as_deref(), old_target, &group);
-        Ok(Outcome::Group { group, created })
+        Ok(StoredGroup { group, created })
     }
 
     /// Returns the version that the group would be assigned after `request`. The hash is that of the version's files

@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, StoredGroup};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Assignment, Group, Rollout, RolloutState, VersionRef};
 
@@ -25,23 +24,15 @@ pub struct RevertGroup {
 }
 
 impl Command for RevertGroup {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = StoredGroup;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + 1 + NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredGroup, Rejection> {
         let Self { ref name, revision } = *self;
         let stored = fleet.group_at_revision(name, revision)?;
         let group = fleet.revert_to_previous(cx, "group.revert", &stored)?;
-        Ok(Outcome::Group { group, created: false })
+        Ok(StoredGroup { group, created: false })
     }
 }
 

@@ -9,10 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{KEY_BYTES_MAX, LEASES_MAX};
-use crate::fleet::sizes::{NUMBER, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::{Epoch, NodeId};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{AcquiredLease, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Lease;
 
@@ -30,19 +29,11 @@ pub struct AcquireLease {
 }
 
 impl Command for AcquireLease {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = AcquiredLease;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + 3 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<AcquiredLease, Rejection> {
         let Self { ref name, node, epoch, lock_delay_ms } = *self;
         check_length(name, KEY_BYTES_MAX, "name of a lease")?;
         if fleet.live_node(node, epoch).is_none() {
@@ -57,7 +48,7 @@ impl Command for AcquireLease {
             }
             None => {}
             Some(lease) if (lease.node, lease.epoch) == (node, epoch) => {
-                return Ok(Outcome::Lease { fence: lease.fence });
+                return Ok(AcquiredLease { fence: lease.fence });
             }
             // The node itself held the lease in an earlier epoch. That epoch is over, so there is no need to wait.
             Some(lease) if lease.node == node => {}
@@ -77,6 +68,6 @@ impl Command for AcquireLease {
             lock_delay_ms,
         };
         fleet.put_lease(cx, lease);
-        Ok(Outcome::Lease { fence })
+        Ok(AcquiredLease { fence })
     }
 }

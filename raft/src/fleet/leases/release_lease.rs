@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
 use crate::ids::Fence;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Releases a named lease that is still held under this fence.
@@ -21,24 +20,16 @@ pub struct ReleaseLease {
 }
 
 impl Command for ReleaseLease {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Releases a lease. Does nothing if the lease is no longer held with this fence.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { ref name, fence } = *self;
         if fleet.holds(name, fence) {
             fleet.remove_lease(cx, name);
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

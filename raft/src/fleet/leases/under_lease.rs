@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
 use crate::ids::Fence;
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
@@ -25,17 +24,9 @@ pub struct UnderLease {
 }
 
 impl Command for UnderLease {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + NUMBER + 1 + self.proposal.size()
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Outcome;
 
     /// Applies `proposal` only if the lease is still held with this fence.
     fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
-use crate::fleet::sizes::{HASH, NUMBER, UID, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, RegionRejection, Rejection};
@@ -69,33 +68,12 @@ impl RegionStep {
 }
 
 impl Command for ChangeRegion {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Outcome;
+
     fn proposer(&self) -> ProposerKind {
         if self.step.is_roster_update() { ProposerKind::System } else { ProposerKind::Operator }
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let roster = self.step.roster().map_or(0, |roster| {
-            let addresses: usize = roster.addresses.iter().map(|address| text_bytes(address)).sum();
-            UID + 3 * NUMBER + roster.keys.len() * HASH + addresses
-        });
-        let step = match &self.step {
-            RegionStep::Invite(invitation) => {
-                HASH + (3 + invitation.rollouts.len()) * NUMBER
-                    + 4
-                    + invitation.selector.as_deref().map_or(0, text_bytes)
-            }
-            RegionStep::Accept(..) => HASH,
-            RegionStep::StartRollout(start) => start.size(),
-            RegionStep::SteerRollout(..) => NUMBER + 3,
-            RegionStep::Add(_) => 1,
-            RegionStep::SendVersion(configuration, _) => text_bytes(configuration) + NUMBER,
-            RegionStep::Revoke | RegionStep::Remove | RegionStep::UpdateRegion(_) | RegionStep::UpdateInvited(_) => 0,
-        };
-        text_bytes(&self.name) + 2 + self.own_name.as_deref().map_or(0, text_bytes) + roster + step
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
@@ -103,10 +81,10 @@ impl Command for ChangeRegion {
             check_length(name, Regions::NAME_BYTES_MAX, "name of a cluster")?;
         }
         if let RegionStep::StartRollout(start) = &self.step {
-            return fleet.start_invited_rollout(cx, &self.name, start);
+            return fleet.start_invited_rollout(cx, &self.name, start).map(Outcome::Rollout);
         }
         if let RegionStep::SteerRollout(id, to) = self.step {
-            return fleet.steer_invited_rollout(cx, &self.name, id, to);
+            return fleet.steer_invited_rollout(cx, &self.name, id, to).map(Outcome::Rollout);
         }
         if let Some(roster) = self.step.roster() {
             if !roster.is_valid() {

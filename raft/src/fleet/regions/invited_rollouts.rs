@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::fleet::context::Context;
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::RolloutId;
-use crate::outcome::{Outcome, RegionRejection, Rejection};
+use crate::outcome::{RegionRejection, Rejection};
 use crate::proposal::{RolloutCommand, StartRollout};
-use crate::records::{Grant, Invitation, Regions};
+use crate::records::{Grant, Invitation, Regions, RolloutRecord};
 
 impl Fleet {
     /// Checks that a cluster may run rollouts and that it controls `rollout`, if given. Returns its invitation.
@@ -27,18 +27,18 @@ impl Fleet {
         cx: &mut Context<'_>,
         name: &Arc<str>,
         start: &StartRollout,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Arc<RolloutRecord>, Rejection> {
         let mut invitation = self.check_rollout_grant(name, start.replaces)?.clone();
         invitation.rollouts.retain(|id| self.rollout_record(*id).is_some_and(|record| record.is_open()));
         if invitation.rollouts.len() >= Invitation::ROLLOUTS_MAX {
             return Err(limit_reached("open rollouts of another cluster", Invitation::ROLLOUTS_MAX));
         }
-        let outcome = self.start_requested_rollout(cx, start)?;
-        invitation.rollouts.extend(self.open_rollout(&start.group).map(|record| record.id));
+        let record = self.start_requested_rollout(cx, start)?;
+        invitation.rollouts.insert(record.id);
         let mut regions = Regions::clone(&self.regions);
         regions.invitations.insert(Arc::clone(name), invitation);
         self.regions.set(cx, regions);
-        Ok(outcome)
+        Ok(record)
     }
 
     pub(in crate::fleet) fn steer_invited_rollout(
@@ -47,7 +47,7 @@ impl Fleet {
         name: &Arc<str>,
         id: RolloutId,
         command: RolloutCommand,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Arc<RolloutRecord>, Rejection> {
         self.check_rollout_grant(name, Some(id))?;
         self.steer_rollout(cx, id, command)
     }

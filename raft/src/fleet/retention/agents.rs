@@ -6,7 +6,7 @@ use super::super::limits::AGENTS_STEP;
 use super::has_elapsed;
 use crate::effect::Effect;
 use crate::ids::InstanceUid;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::records::{AgentRecord, ReleaseReason, Released};
 
 impl Fleet {
@@ -18,7 +18,7 @@ impl Fleet {
         agents: &[InstanceUid],
         after_ms: u64,
         bare_after_ms: u64,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Removal, Rejection> {
         if agents.len() > AGENTS_STEP {
             return Err(Rejection::TooLarge("agents".into()));
         }
@@ -31,7 +31,7 @@ impl Fleet {
                 continue;
             }
             if cx.rows_left() == 0 {
-                return Ok(Outcome::Removed { count, more: true });
+                return Ok(Removal { count, more: true });
             }
             let Some(released) = agent.released().filter(|_| agent.session.is_none()) else {
                 // The owner died without releasing the session. The retention period starts now.
@@ -43,11 +43,11 @@ impl Fleet {
                 continue;
             }
             if !self.forget(cx, *uid) {
-                return Ok(Outcome::Removed { count, more: true });
+                return Ok(Removal { count, more: true });
             }
             count += 1;
         }
-        Ok(Outcome::Removed { count, more: false })
+        Ok(Removal { count, more: false })
     }
 
     /// Marks an agent as disconnected at the current time. Used when its owner died without releasing the session.

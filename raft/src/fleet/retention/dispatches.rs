@@ -6,7 +6,7 @@ use super::super::context::Context;
 use super::super::limits::{DISPATCH_KEPT_MS, DISPATCHES_STEP};
 use super::has_elapsed;
 use crate::ids::DispatchId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::records::{Dispatch, DispatchState};
 
 impl Fleet {
@@ -14,7 +14,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         dispatches: &[DispatchId],
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Removal, Rejection> {
         if dispatches.len() > DISPATCHES_STEP {
             return Err(Rejection::TooLarge("dispatches".into()));
         }
@@ -32,12 +32,12 @@ impl Fleet {
                 self.take_delivery(cx, (*id, agent));
             }
             if cx.rows_left() == 0 {
-                return Ok(Outcome::Removed { count, more: true });
+                return Ok(Removal { count, more: true });
             }
             self.remove_dispatch(cx, *id);
             count += 1;
         }
-        Ok(Outcome::Removed { count, more: false })
+        Ok(Removal { count, more: false })
     }
 }
 

@@ -15,10 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::limits::{BODY_PARTS_MAX, KEY_KEPT_MS};
-use super::sizes::{NUMBER, UID, text_bytes};
 use super::{Fleet, first};
 use crate::ids::{DispatchId, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 
 /// The maximum number of idempotency keys that one entry removes. A stored outcome can have many parts, and the store
@@ -64,19 +63,11 @@ pub enum Retention {
 }
 
 impl Command for Retention {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Removal;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        1 + retention_bytes(self)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         match self {
             Retention::ForgetAgents { agents, after_ms, bare_after_ms } => {
                 fleet.forget_agents(cx, agents, *after_ms, *bare_after_ms)
@@ -90,33 +81,33 @@ impl Command for Retention {
 }
 
 impl Fleet {
-    fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
+    fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Removal {
         let mut count = 0;
         while self.oldest_key_ms().is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms)) {
             if count == EXPIRED_KEYS_MAX {
-                return Outcome::Removed { count, more: true };
+                return Removal { count, more: true };
             }
             self.drop_oldest_idempotency_key(cx);
             count += 1;
         }
-        Outcome::Removed { count, more: false }
+        Removal { count, more: false }
     }
 
     /// Removes the staged bodies whose upload began at or before the log index `until_index`. A body is staged if it
     /// was uploaded but no version uses it.
-    fn drop_staged_bodies(&mut self, cx: &mut Context<'_>, until_index: u64) -> Outcome {
+    fn drop_staged_bodies(&mut self, cx: &mut Context<'_>, until_index: u64) -> Removal {
         let mut count = 0;
         while let Some((index, hash)) = first(&self.derived.staged) {
             if index > until_index {
                 break;
             }
             if cx.rows_left() < BODY_ROWS {
-                return Outcome::Removed { count, more: true };
+                return Removal { count, more: true };
             }
             self.remove_body(cx, hash);
             count += 1;
         }
-        Outcome::Removed { count, more: false }
+        Removal { count, more: false }
     }
 
     /// Returns the fleet time at which the oldest idempotency key was stored.
@@ -134,14 +125,4 @@ impl Fleet {
 /// Returns `true` if at least `duration_ms` have passed since `at_ms`.
 fn has_elapsed(at_ms: u64, duration_ms: u64, now_ms: u64) -> bool {
     at_ms.saturating_add(duration_ms) <= now_ms
-}
-
-fn retention_bytes(retention: &Retention) -> usize {
-    match retention {
-        Retention::ForgetAgents { agents, .. } => 3 * NUMBER + agents.len() * UID,
-        Retention::TrimVersions { configuration } => text_bytes(configuration),
-        Retention::RetireDispatches { dispatches } => NUMBER + dispatches.len() * NUMBER,
-        Retention::ExpireKeys => 0,
-        Retention::DropStaged { .. } => NUMBER,
-    }
 }

@@ -8,11 +8,11 @@ use super::super::context::Context;
 use super::super::limits::VERSIONS_KEPT;
 use super::BODY_ROWS;
 use crate::ids::ConfigHash;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, Removal};
 use crate::records::{BodyMeta, Configuration};
 
 impl Fleet {
-    pub(super) fn trim_versions(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> Result<Outcome, Rejection> {
+    pub(super) fn trim_versions(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> Result<Removal, Rejection> {
         let stored = self.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let removable = self.removable_versions(&stored);
@@ -33,10 +33,7 @@ impl Fleet {
             remaining.versions.retain(|version| !removed.contains(&version.number));
             self.put_configuration(cx, remaining);
         }
-        Ok(Outcome::Removed {
-            count: u32::try_from(removed.len()).unwrap_or(u32::MAX),
-            more: removed.len() < removable.len(),
-        })
+        Ok(Removal { count: u32::try_from(removed.len()).unwrap_or(u32::MAX), more: removed.len() < removable.len() })
     }
 
     /// Removes one reference to a body. The body is removed together with its last reference.

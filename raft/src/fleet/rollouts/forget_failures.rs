@@ -7,9 +7,8 @@ use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::FORGET_MAX;
-use crate::fleet::sizes::{HASH, NUMBER, UID};
 use crate::ids::{ConfigHash, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Allows a version to be offered again to agents on which it failed. Proposed by the system.
@@ -22,19 +21,11 @@ pub struct ForgetFailures {
 }
 
 impl Command for ForgetFailures {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        HASH + NUMBER + self.agents.len() * UID
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         if self.agents.len() > FORGET_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
@@ -50,6 +41,6 @@ impl Command for ForgetFailures {
             cx.effect(Effect::AgentChanged { uid: *uid, may_change_group: false });
             cx.effect(Effect::FailureForgotten { uid: *uid, hash: self.hash });
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{Rejection, StoredGroup};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Candidate, Group};
 
@@ -24,19 +23,11 @@ pub struct LiftQuarantine {
 }
 
 impl Command for LiftQuarantine {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = StoredGroup;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.name) + 1 + NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredGroup, Rejection> {
         let Self { ref name, revision } = *self;
         let stored = fleet.group_at_revision(name, revision)?;
         let old_target = fleet.target_version(&stored).cloned();
@@ -57,7 +48,7 @@ impl Command for LiftQuarantine {
         let group = fleet.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
         fleet.put_rollout(cx, rollout);
         fleet.record_target_change(cx, Some(&stored), old_target, &group);
-        Ok(Outcome::Group { group, created: false })
+        Ok(StoredGroup { group, created: false })
     }
 }
 

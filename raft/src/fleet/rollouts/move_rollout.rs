@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
 use crate::fleet::limits::FIRST_BATCH_MAX;
-use crate::fleet::sizes::{NUMBER, UID, text_bytes};
 use crate::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use crate::ids::InstanceUid;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Assignment, Candidate, Group, RolloutRecord};
 
@@ -76,19 +75,11 @@ pub enum StageMove {
 }
 
 impl Command for MoveRollout {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.group) + 3 * NUMBER + 1 + rollout_move_bytes(&self.to)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let stale = || Rejection::StaleRollout(Arc::clone(&self.group));
         let group = fleet.groups.get(&self.group).cloned().ok_or_else(stale)?;
         let rollout = fleet.rollouts.get(&self.group).ok_or_else(stale)?;
@@ -137,7 +128,7 @@ impl Command for MoveRollout {
         let group = Group { assignment: Some(assignment), ..(*group).clone() };
         fleet.put_group_record(cx, Arc::new(group));
         fleet.put_rollout(cx, rollout);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 
@@ -179,15 +170,5 @@ impl Fleet {
         let record = RolloutRecord { first_batch, ..(**open).clone() };
         self.put_rollout_record(cx, record);
         Ok(())
-    }
-}
-
-fn rollout_move_bytes(to: &RolloutMove) -> usize {
-    match to {
-        RolloutMove::Count { unhealthy, .. } => NUMBER + unhealthy.len() * UID,
-        RolloutMove::FirstBatch(agents) => NUMBER + agents.len() * UID,
-        RolloutMove::Batch { .. } | RolloutMove::Settle | RolloutMove::Fail => 0,
-        RolloutMove::Stage(StageMove::Open { named, .. }) => 1 + NUMBER + named.len() * UID,
-        RolloutMove::Stage(_) => 1,
     }
 }

@@ -7,9 +7,8 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, ROLLOUT_NOTES_MAX};
-use crate::fleet::sizes::NUMBER;
 use crate::ids::RolloutId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
@@ -45,19 +44,11 @@ pub struct StageNote {
 }
 
 impl Command for NoteRollouts {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + self.notes.iter().map(rollout_note_bytes).sum::<usize>()
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let notes = &self.notes;
         if notes.len() > ROLLOUT_NOTES_MAX {
             return Err(Rejection::TooLarge("notes of rollouts".into()));
@@ -83,7 +74,7 @@ impl Command for NoteRollouts {
                 fleet.put_rollout_record(cx, record);
             }
         }
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 
@@ -107,8 +98,4 @@ impl Fleet {
             | RolloutState::Replaced => None,
         }
     }
-}
-
-fn rollout_note_bytes(note: &RolloutNote) -> usize {
-    7 * NUMBER + 2 + note.stages.len() * 6 * NUMBER
 }

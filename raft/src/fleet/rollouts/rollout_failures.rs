@@ -19,7 +19,7 @@ use crate::fleet::audit::{AuditedChange, Json};
 use crate::fleet::context::Context;
 use crate::fleet::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
 use crate::ids::{ConfigHash, InstanceUid};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::records::{
     AgentRecord, Assignment, ConfigStatus, Gate, GateAction, Group, Quarantined, Rollout, RolloutRecord, RolloutState,
 };
@@ -131,7 +131,7 @@ impl Fleet {
         mut rollout: Rollout,
         unhealthy: &[InstanceUid],
         members: u32,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<(), Rejection> {
         if unhealthy.len() > FORGET_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
@@ -157,7 +157,7 @@ impl Fleet {
             self.stop_at_gate(cx, group, &mut rollout, gate, &text);
         }
         self.put_rollout(cx, rollout);
-        Ok(Outcome::Done)
+        Ok(())
     }
 
     /// Stops a running rollout although it has not exceeded any of its failure limits (gates). If no agent has failed,
@@ -167,14 +167,14 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         mut rollout: Rollout,
-    ) -> Option<Outcome> {
+    ) -> Option<()> {
         let candidate = rollout.candidate.as_ref()?;
         let open = self.open_rollout(&group.name).filter(|open| open.state == RolloutState::Running)?;
         let gate = open.prevailing_gate();
         let text = self.error_text(Some(*candidate.failed.last()?), candidate.hash);
         self.stop_at_gate(cx, group, &mut rollout, gate, &text);
         self.put_rollout(cx, rollout);
-        Some(Outcome::Done)
+        Some(())
     }
 
     /// Pauses the rollout or quarantines its version, depending on the rollout's plan. `text` is the most recent error

@@ -8,11 +8,10 @@ use super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
 use super::steer_rollout::audit_rollout;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{NUMBER, rendered_bytes, text_bytes};
 use crate::ids::RolloutId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Assign, Command, ProposerKind, PutGroup, Rendered};
-use crate::records::{Assignment, Group, RolloutPlan, RolloutState, StagedPlan, VersionRef};
+use crate::records::{Assignment, Group, RolloutPlan, RolloutRecord, RolloutState, StagedPlan, VersionRef};
 
 /// Starts rolling out a version to a group according to a plan, unless the group has an open rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,27 +48,11 @@ impl StartRollout {
 }
 
 impl Command for StartRollout {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<RolloutRecord>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        let plan = self.plan.as_ref().map_or(0, |plan| {
-            let stages = plan.stages.iter().map(|stage| {
-                let scope = stage.selector().map_or(NUMBER, |selector| selector.bytes());
-                stage.name.as_deref().map_or(0, text_bytes) + scope + NUMBER + 3
-            });
-            let window = plan.window.as_ref();
-            stages.sum::<usize>() + 7 * NUMBER + window.map_or(0, |window| 3 * NUMBER + text_bytes(&window.time_zone))
-        });
-        text_bytes(&self.group) + text_bytes(&self.configuration) + rendered_bytes(&self.rendered) + plan + 4 * NUMBER
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<RolloutRecord>, Rejection> {
         fleet.start_requested_rollout(cx, self)
     }
 }
@@ -79,7 +62,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         request: &StartRollout,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Arc<RolloutRecord>, Rejection> {
         let name = &request.group;
         let stored = self.group_at_revision(name, None)?;
         request.plan.as_deref().map_or(Ok(()), StagedPlan::check)?;
@@ -117,7 +100,7 @@ impl Fleet {
         audit_rollout(cx, "rollout.start", &record);
         let record = self.put_rollout_record(cx, record);
         self.drop_old_rollouts(cx);
-        Ok(Outcome::Rollout(record))
+        Ok(record)
     }
 
     fn check_can_start(

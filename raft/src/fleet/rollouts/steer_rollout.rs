@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::NUMBER;
 use crate::ids::RolloutId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{PerGate, Regions, RolloutPlan, RolloutRecord, RolloutState, StageState};
 
@@ -41,20 +40,12 @@ pub enum RolloutCommand {
 }
 
 impl Command for SteerRollout {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER + 3
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<RolloutRecord>;
 
     /// Applies a local operator's command. A pause or a rollback takes control away from an invited cluster.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<RolloutRecord>, Rejection> {
         let Self { rollout: id, to: command } = *self;
         let mut regions = Regions::clone(&fleet.regions);
         let is_stop_command = matches!(command, RolloutCommand::Pause | RolloutCommand::RollBack);
@@ -76,7 +67,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         id: RolloutId,
         command: RolloutCommand,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Arc<RolloutRecord>, Rejection> {
         let stored = self.rollout_record(id).cloned();
         let stored = stored.ok_or(Rejection::UnknownRollout(id))?;
         let record = match (command, stored.state) {
@@ -97,7 +88,7 @@ impl Fleet {
             }
             _ => return Err(Rejection::RolloutOver(id)),
         };
-        Ok(Outcome::Rollout(record))
+        Ok(record)
     }
 
     fn pause_rollout(&mut self, cx: &mut Context<'_>, stored: &RolloutRecord) -> Result<Arc<RolloutRecord>, Rejection> {

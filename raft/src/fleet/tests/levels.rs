@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::fleet::sizes::NUMBER;
 use crate::fleet::{Context, FEATURE_LEVEL, FIRST_LEVEL};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, Initialize, ProposerKind, PutPeer, SetFeatureLevel};
@@ -16,20 +15,12 @@ const NEXT_LEVEL: u16 = FEATURE_LEVEL + 1;
 pub struct NextFeature;
 
 impl Command for NextFeature {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = NEXT_LEVEL;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        NEXT_LEVEL
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
-
-    fn apply(&self, _: &mut Fleet, _: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        Ok(Outcome::Done)
+    fn apply(&self, _: &mut Fleet, _: &mut Context<'_>) -> Result<(), Rejection> {
+        Ok(())
     }
 }
 

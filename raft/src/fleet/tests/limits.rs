@@ -5,7 +5,7 @@ use crate::fleet::limits::{
     BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX, MARKS_MAX, OPS_MAX,
     ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
 };
-use crate::fleet::sizes::entry_bytes;
+use crate::fleet::sizes::encoded_bytes;
 use crate::outcome::Rejection;
 use crate::proposal::{ExpireDeliveries, Initialize};
 use crate::rows::RowKey;
@@ -209,7 +209,7 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
     let ops = vec![claim(1, None); OPS_MAX];
     let part = body_part(1, 0, 1, BODY_PART_BYTES_MAX);
     for proposal in [batch(NODE, Epoch(1), 1, ops), part] {
-        let bytes = entry_bytes(&stamped(0, Some(key("k", 1)), proposal));
+        let bytes = encoded_bytes(&stamped(0, Some(key("k", 1)), proposal));
         assert!(bytes <= ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES, "{bytes}");
     }
 }

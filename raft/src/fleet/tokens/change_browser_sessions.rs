@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::{HASH, text_bytes};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{BrowserChange, BrowserSessions, Token};
 
@@ -23,26 +22,18 @@ pub struct ChangeBrowserSessions {
 }
 
 impl Command for ChangeBrowserSessions {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.token) + 1 + 2 * HASH
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let Self { token: ref id, change } = *self;
         if fleet.tokens.get(id).is_none() {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
         let before = fleet.browser_sessions(id).cloned().unwrap_or_default();
         let Some(after) = before.with_change(change, cx.deadline_time) else {
-            return Ok(Outcome::Done);
+            return Ok(());
         };
         let action = match change {
             BrowserChange::SignIn(_) | BrowserChange::RedeemLink { .. } => "session.create",
@@ -51,7 +42,7 @@ impl Command for ChangeBrowserSessions {
         };
         cx.audit(action, id, Json::Null, Json::Null);
         fleet.browser_sessions.put(cx, Arc::clone(id), after);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

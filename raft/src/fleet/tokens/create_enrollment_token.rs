@@ -12,9 +12,8 @@ use crate::fleet::limits::{
     ENROLLMENT_TOKENS_MAX, KEY_BYTES_MAX, SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX,
     SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX, TEXT_BYTES_MAX,
 };
-use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::EnrollmentToken;
 
@@ -26,19 +25,11 @@ pub struct CreateEnrollmentToken {
 }
 
 impl Command for CreateEnrollmentToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<EnrollmentToken>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        enrollment_token_bytes(&self.token)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<EnrollmentToken>, Rejection> {
         let token = &self.token;
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
@@ -61,7 +52,7 @@ impl Command for CreateEnrollmentToken {
         let after = Json::from(&token);
         cx.audit("enrollment_token.create", &token.id, Json::Null, after);
         fleet.put_enrollment_token(cx, token.clone());
-        Ok(Outcome::EnrollmentToken(Arc::new(token)))
+        Ok(Arc::new(token))
     }
 }
 
@@ -69,16 +60,4 @@ impl Command for CreateEnrollmentToken {
 pub(in crate::fleet) fn labels_fit(labels: &[(Arc<str>, Arc<str>)]) -> bool {
     let bytes = labels.iter().map(|(key, value)| key.len() + value.len());
     labels.len() <= SERVER_LABELS_MAX && bytes.sum::<usize>() <= SERVER_LABELS_BYTES_MAX
-}
-
-fn enrollment_token_bytes(token: &EnrollmentToken) -> usize {
-    let labels = token.labels.iter();
-    let labels = labels.map(|(key, value)| text_bytes(key) + text_bytes(value));
-    text_bytes(&token.id)
-        + text_bytes(&token.name)
-        + HASH
-        + 5 * NUMBER
-        + 3
-        + labels.sum::<usize>()
-        + text_bytes(&token.created_by)
 }

@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
-use crate::fleet::sizes::token_bytes;
 use crate::fleet::{Fleet, limit_reached};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Token;
 
@@ -24,19 +23,11 @@ pub struct CreateToken {
 }
 
 impl Command for CreateToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Arc<Token>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        token_bytes(&self.token)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<Token>, Rejection> {
         let token = Token { created_by: Some(Arc::clone(cx.actor)), ..self.token.clone() };
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
@@ -48,6 +39,6 @@ impl Command for CreateToken {
         }
         cx.audit("token.create", &token.id, Json::Null, Json::from(&token));
         fleet.put_token_record(cx, token.clone());
-        Ok(Outcome::Token(Arc::new(token)))
+        Ok(Arc::new(token))
     }
 }

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::text_bytes;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 
 /// Revokes an enrollment token. The enrollments of its agents become void.
@@ -19,25 +18,17 @@ pub struct DeleteEnrollmentToken {
 }
 
 impl Command for DeleteEnrollmentToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.id)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let id = &self.id;
         let token = fleet.enrollment_token(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
         cx.audit("enrollment_token.delete", id, before, Json::Null);
         fleet.remove_enrollment_token(cx, id);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

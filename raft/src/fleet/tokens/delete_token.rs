@@ -8,9 +8,8 @@ use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::sizes::text_bytes;
 use crate::ids::NodeId;
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Role, Token};
 
@@ -22,21 +21,13 @@ pub struct DeleteToken {
 }
 
 impl Command for DeleteToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        text_bytes(&self.id)
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Revokes an API token. An admin token can only be revoked if another admin token is valid for at least as long,
     /// so that administrators cannot lock themselves out.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let id = &self.id;
         let token = fleet.tokens.get(id).cloned();
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
@@ -51,7 +42,7 @@ impl Command for DeleteToken {
         }
         cx.audit("token.delete", id, Json::from(&*token), Json::Null);
         fleet.remove_token(cx, &token);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
-use crate::fleet::sizes::token_bytes;
 use crate::fleet::{Fleet, limit_reached};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Token;
 
@@ -19,19 +18,11 @@ pub struct PutToken {
 }
 
 impl Command for PutToken {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::Operator
-    }
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        token_bytes(&self.token)
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let token = &self.token;
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
@@ -41,7 +32,7 @@ impl Command for PutToken {
         }
         let stored = fleet.tokens.get(&token.id);
         match stored {
-            Some(stored) if **stored == *token => return Ok(Outcome::Done),
+            Some(stored) if **stored == *token => return Ok(()),
             None if fleet.tokens.len() >= TOKENS_MAX => {
                 return Err(limit_reached("tokens", TOKENS_MAX));
             }
@@ -49,6 +40,6 @@ impl Command for PutToken {
         }
         cx.audit("token.put", &token.id, Json::or_null(stored.map(|stored| &**stored)), Json::from(token));
         fleet.put_token_record(cx, token.clone());
-        Ok(Outcome::Done)
+        Ok(())
     }
 }

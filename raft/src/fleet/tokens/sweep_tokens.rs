@@ -4,9 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
 use crate::fleet::limits::SWEEP_STEP;
-use crate::fleet::sizes::NUMBER;
 use crate::fleet::{Fleet, first};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::time::DeadlineTime;
 
@@ -21,20 +20,12 @@ pub struct SweepTokens {
 }
 
 impl Command for SweepTokens {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
-
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        NUMBER
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
 
     /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let limit = usize::from(self.limit).min(SWEEP_STEP);
         for _ in 0..limit {
             let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_time);
@@ -45,7 +36,7 @@ impl Command for SweepTokens {
             fleet.remove_token(cx, &token);
         }
         fleet.sweep_orphans(cx, limit);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 

@@ -19,12 +19,11 @@ use ampora_base::telemetry::names;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{NoteBackup, Proposal};
+use ampora_raft::proposal::NoteBackup;
 use ampora_raft::records::LastBackup;
 use ampora_storage::backup::{self, Header, Reader};
 use ampora_storage::disk::Disk;
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use sha2::{Digest, Sha256};
 
 use self::bucket::Bucket;
@@ -130,11 +129,8 @@ impl BackupDuty {
             drop(destination.delete(&failed).await);
         }
         destination.put(&name, prepared).await?;
-        let outcome = lease
-            .propose(Proposal::NoteBackup(NoteBackup { name: name.as_str().into(), backup: record }))
-            .await?
-            .outcome;
-        ensure!(outcome == Outcome::Done, "it was {outcome}");
+        let note = NoteBackup { name: name.as_str().into(), backup: record };
+        lease.propose(note).await?.context("it was rejected")?;
         *failed_backup = None;
         tracing::info!(backup.name = name, bytes, "stored a backup");
         let delete_old = async {

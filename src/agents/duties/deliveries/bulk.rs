@@ -5,8 +5,7 @@ use std::mem::{Discriminant, discriminant};
 
 use ampora_raft::bulk::{BulkStep, plan};
 use ampora_raft::ids::DispatchId;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{DispatchMove, MoveDispatch, Proposal};
+use ampora_raft::proposal::{DispatchMove, MoveDispatch};
 use ampora_raft::records::{Dispatch, DispatchState, StopReason};
 
 use crate::duties::leases::LeaseGuard;
@@ -83,9 +82,8 @@ async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: BulkStep) {
         }
     }
     for to in plan.moves {
-        let committed = lease.propose(Proposal::MoveDispatch(MoveDispatch { dispatch, to })).await;
-        let result = committed.map(|committed| committed.outcome);
-        if !matches!(result, Ok(Outcome::Deliveries { .. })) {
+        let result = lease.propose(MoveDispatch { dispatch, to }).await;
+        if !matches!(result, Ok(Ok(_))) {
             tracing::debug!(?result, %dispatch, "a step of a bulk action was not applied");
             return;
         }

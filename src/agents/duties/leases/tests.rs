@@ -68,7 +68,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         spawn_holder(nodes.node(1), &holders, &tasks);
         let old_lease = holders.last();
         let epoch = nodes.node(2).liveness.epoch();
-        assert!(old_lease.propose(no_op(2, epoch)).await.is_ok());
+        assert!(old_lease.submit(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
         assert!(!old_lease.is_held(), "the holder should see the expiry locally");
         let view = nodes.consensus.view();
@@ -93,7 +93,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.resume_renewals(2);
         until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).liveness.epoch();
-        assert!(old_lease.propose(no_op(2, epoch)).await.is_err());
+        assert!(old_lease.submit(no_op(2, epoch)).await.is_err());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

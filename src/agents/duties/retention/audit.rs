@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::AUDIT_TRIM_MAX;
-use ampora_raft::proposal::{Proposal, TrimAudit};
+use ampora_raft::proposal::TrimAudit;
 use ampora_raft::records::AuditRecord;
 use ampora_raft::time::DeadlineTime;
 
@@ -26,7 +26,7 @@ pub async fn perform(lease: LeaseGuard, retention_days: u32, export_progress: Ex
     loop {
         tick.tick().await;
         while let Some((first, count)) = next_expired(&lease.server().consensus, retention_ms, &export_progress).await {
-            let step = Proposal::TrimAudit(TrimAudit { first, count });
+            let step = TrimAudit { first, count };
             if let Err(error) = lease.propose(step).await {
                 tracing::debug!(%error, "old audit records were not dropped");
                 break;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ampora_raft::fleet::limits::SWEEP_STEP;
-use ampora_raft::proposal::{Proposal, SweepTokens};
+use ampora_raft::proposal::SweepTokens;
 
 use crate::duties::leases::LeaseGuard;
 use crate::enrollment::deadline_time;
@@ -30,7 +30,7 @@ async fn sweep(lease: &LeaseGuard) {
     let has_work = || server.consensus.view().fleet.has_tokens_to_sweep(deadline_time(server));
     while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
-        let proposal = Proposal::SweepTokens(SweepTokens { limit });
+        let proposal = SweepTokens { limit };
         if let Err(error) = lease.propose(proposal).await {
             tracing::debug!(%error, "failed to remove expired tokens");
             return;

@@ -24,8 +24,8 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::FORGET_MAX;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove, StageMove};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::{Command, ForgetFailures, MoveRollout, RolloutMove, StageMove};
 use ampora_raft::records::{Candidate, Group, Rollout, RolloutRecord, RolloutState, StageState};
 
 use self::census::Census;
@@ -272,24 +272,21 @@ async fn execute_step(
     let name = &rollout.group;
     for chunk in retried.chunks(FORGET_MAX) {
         let agents = chunk.to_vec();
-        let forget = Proposal::ForgetFailures(ForgetFailures { hash, agents });
+        let forget = ForgetFailures { hash, agents };
         if !propose(lease, name, forget).await {
             return false;
         }
     }
     let step = MoveRollout { group: Arc::clone(name), seen: rollout.revision, to };
-    propose(lease, name, Proposal::MoveRollout(step)).await
+    propose(lease, name, step).await
 }
 
 /// Proposes a step. Returns `false` if it should be retried.
-async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
+async fn propose(lease: &LeaseGuard, name: &str, proposal: impl Command<Output = ()>) -> bool {
     match lease.propose(proposal).await {
-        Ok(committed) => {
-            let outcome = committed.outcome;
-            let is_stale = matches!(outcome, Outcome::Rejected(Rejection::StaleRollout(_)));
-            if outcome != Outcome::Done && !is_stale {
-                tracing::error!(group = name, ?outcome, "a rollout step was rejected");
-            }
+        Ok(Ok(()) | Err(Rejection::StaleRollout(_))) => true,
+        Ok(Err(rejection)) => {
+            tracing::error!(group = name, %rejection, "a rollout step was rejected");
             true
         }
         Err(error) => {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::ROLLOUT_NOTES_MAX;
-use ampora_raft::proposal::{NoteRollouts, Proposal, RolloutNote, StageNote};
+use ampora_raft::proposal::{NoteRollouts, RolloutNote, StageNote};
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState};
 
 use super::census::Census;
@@ -185,7 +185,7 @@ pub async fn propose_progress(
     // Finished rollouts go first: once their note is applied, they no longer take up space in progress entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
-    let is_committed = propose(lease, "*", Proposal::NoteRollouts(NoteRollouts { notes })).await;
+    let is_committed = propose(lease, "*", NoteRollouts { notes }).await;
     let retry_ms = (has_more || !is_committed).then_some(now_ms + RETRY_MS);
     [wake_ms, retry_ms].into_iter().flatten().min()
 }

@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{ENTRY_BYTES_MAX, OPS_MAX};
-use crate::fleet::sizes::{NUMBER, op_bytes};
+use crate::fleet::sizes::encoded_bytes;
 use crate::ids::{Epoch, Fence, InstanceUid, NodeId};
 use crate::mutants::{self, Mutant};
-use crate::outcome::{Outcome, Rejection};
+use crate::outcome::{OpOutcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AgentRecord, AgentUpdate, ReleaseReason, Transport};
 
@@ -95,23 +95,15 @@ pub enum SessionOp {
 }
 
 impl Command for NodeBatch {
-    fn proposer(&self) -> ProposerKind {
-        ProposerKind::System
-    }
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = Vec<OpOutcome>;
 
-    fn level(&self) -> u16 {
-        1
-    }
-
-    fn size(&self) -> usize {
-        5 * NUMBER + self.ops.iter().map(op_bytes).sum::<usize>()
-    }
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Vec<OpOutcome>, Rejection> {
         if self.ops.len() > OPS_MAX {
             return Err(Rejection::TooLarge("operations".into()));
         }
-        if self.ops.iter().map(op_bytes).sum::<usize>() > ENTRY_BYTES_MAX {
+        if self.ops.iter().map(encoded_bytes).sum::<usize>() > ENTRY_BYTES_MAX {
             return Err(Rejection::TooLarge("bytes of operations".into()));
         }
         let node = match fleet.nodes.get(&self.node) {
@@ -144,7 +136,7 @@ impl Command for NodeBatch {
                 SessionOp::Enroll { uid, token, per_token_max } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
             });
         }
-        Ok(Outcome::Batch(outcomes))
+        Ok(outcomes)
     }
 }
 

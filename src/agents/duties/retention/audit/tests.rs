@@ -8,7 +8,7 @@ use ampora_raft::consensus::{ConsensusConfig, EffectSink, LogLimits, ProposeErro
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, PutGroup, TrimAudit};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, TrimAudit};
 use ampora_raft::selector::Selector;
 use ampora_raft::time::{Clock, DeadlineTime};
 use ampora_storage::flush::{Flusher, untimed};
@@ -59,8 +59,8 @@ async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
     let consensus = started.await.unwrap();
     let correction_ms = consensus.clocks().await.correction_ms.unwrap();
-    let note = consensus.clock_proposal(true, correction_ms);
-    let committed = consensus.propose(ampora_cluster::origin::of_node(NODE), note).await;
+    let note = consensus.clock_proposal(true, correction_ms).into();
+    let committed = consensus.submit(ampora_cluster::origin::of_node(NODE), note).await;
     committed.unwrap();
     consensus
 }
@@ -77,7 +77,7 @@ async fn change_group(consensus: &Consensus, priority: i32) {
         rendered: None,
     });
     let origin = origin::of_node(NODE);
-    let committed = consensus.propose(origin, put.by_operator("".into())).await;
+    let committed = consensus.submit(origin, put.by_operator("".into())).await;
     let outcome = committed.unwrap().outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
@@ -107,7 +107,7 @@ async fn trim(consensus: &Consensus, node: NodeId, retention_ms: u64) -> Result<
         return Ok(false);
     };
     let proposal = Proposal::TrimAudit(TrimAudit { first, count });
-    consensus.propose(origin::of_node(node), proposal).await?;
+    consensus.submit(origin::of_node(node), proposal).await?;
     Ok(count == AUDIT_TRIM_MAX)
 }
 

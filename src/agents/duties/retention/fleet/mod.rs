@@ -11,8 +11,8 @@ mod tests;
 use std::time::Duration;
 
 use ampora_base::telemetry::history::DropReason;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, Retention};
+use ampora_raft::outcome::Removal;
+use ampora_raft::proposal::Retention;
 
 pub use self::planner::RetentionRules;
 use self::planner::{RetentionPlanner, RetentionStep};
@@ -64,14 +64,11 @@ async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
     let what = removal_label(&removal);
     let server = lease.server();
     let before = server.consensus.view();
-    let proposal = Proposal::Retention(removal.clone());
-    match lease.propose(proposal).await {
-        Ok(committed) => {
+    match lease.propose(removal.clone()).await {
+        Ok(verdict) => {
             record_dead_owners(server, &before.fleet, &removal);
-            let Outcome::Removed { count, more } = committed.outcome else {
-                tracing::warn!(outcome = ?committed.outcome, what, "retention was refused");
-                return None;
-            };
+            let Removal { count, more } =
+                verdict.inspect_err(|rejection| tracing::warn!(%rejection, what, "retention was refused")).ok()?;
             if count > 0 {
                 tracing::info!(what, count, "removed expired data from the fleet");
             }

@@ -1,7 +1,6 @@
-//! Serializes values for hashing.
+//! Reduces a value to numbers, lengths and bytes, in order to hash it or to count its size.
 //!
-//! Numbers are little-endian; lengths and tags precede their content. The format is never decoded, and does not
-//! depend on the encoding of the store.
+//! Lengths and tags precede their content. The result is never decoded, and does not depend on the codec of the store.
 
 use std::fmt::{self, Display};
 
@@ -10,12 +9,31 @@ use serde::ser::{
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-/// A serializer that appends to a buffer.
-pub(super) struct DigestSerializer<'a>(pub(super) &'a mut Vec<u8>);
+/// Receives the parts of a value.
+pub(super) trait Sink {
+    /// Receives a number in little-endian order.
+    fn number<const N: usize>(&mut self, bytes: [u8; N]);
 
-/// A value cannot be serialized. This does not happen for rows.
+    /// Receives the length of a sequence, or the tag of a variant.
+    fn prefix(&mut self, value: u64);
+
+    /// Receives the content of a text or of a byte string.
+    fn bytes(&mut self, bytes: &[u8]);
+}
+
+/// Passes the parts of `value` to `sink`, and returns the sink.
+pub(super) fn serialize<S: Sink>(value: &(impl Serialize + ?Sized), sink: S) -> S {
+    let mut serializer = SinkSerializer(sink);
+    let result = value.serialize(&mut serializer);
+    debug_assert!(result.is_ok(), "every stored value can be serialized");
+    serializer.0
+}
+
+struct SinkSerializer<S>(S);
+
+/// A value cannot be serialized. This does not happen for stored values.
 #[derive(Debug)]
-pub(super) struct SerializeError;
+struct SerializeError;
 
 impl Display for SerializeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,16 +49,10 @@ impl Error for SerializeError {
     }
 }
 
-impl DigestSerializer<'_> {
-    fn write_length(&mut self, length: usize) {
-        self.0.extend((length as u64).to_le_bytes());
-    }
-}
-
 macro_rules! serialize_numbers {
     ($($method:ident: $kind:ty,)*) => {
         $(fn $method(self, value: $kind) -> Result<(), SerializeError> {
-            self.0.extend(value.to_le_bytes());
+            self.0.number(value.to_le_bytes());
             Ok(())
         })*
     };
@@ -48,7 +60,7 @@ macro_rules! serialize_numbers {
 
 type SerializeResult = Result<(), SerializeError>;
 
-impl Serializer for &mut DigestSerializer<'_> {
+impl<S: Sink> Serializer for &mut SinkSerializer<S> {
     type Ok = ();
     type Error = SerializeError;
     type SerializeSeq = Self;
@@ -87,8 +99,8 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> SerializeResult {
-        self.write_length(value.len());
-        self.0.extend(value);
+        self.0.prefix(value.len() as u64);
+        self.0.bytes(value);
         Ok(())
     }
 
@@ -97,7 +109,7 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> SerializeResult {
-        self.0.push(1);
+        self.0.number([1]);
         value.serialize(self)
     }
 
@@ -110,7 +122,8 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> SerializeResult {
-        self.serialize_u32(index)
+        self.0.prefix(index.into());
+        Ok(())
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> SerializeResult {
@@ -124,12 +137,12 @@ impl Serializer for &mut DigestSerializer<'_> {
         _: &'static str,
         value: &T,
     ) -> SerializeResult {
-        self.0.extend(index.to_le_bytes());
+        self.0.prefix(index.into());
         value.serialize(self)
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, SerializeError> {
-        self.write_length(length.ok_or(SerializeError)?);
+        self.0.prefix(length.ok_or(SerializeError)? as u64);
         Ok(self)
     }
 
@@ -148,7 +161,7 @@ impl Serializer for &mut DigestSerializer<'_> {
         _: &'static str,
         _: usize,
     ) -> Result<Self, SerializeError> {
-        self.0.extend(index.to_le_bytes());
+        self.0.prefix(index.into());
         Ok(self)
     }
 
@@ -167,7 +180,7 @@ impl Serializer for &mut DigestSerializer<'_> {
         _: &'static str,
         _: usize,
     ) -> Result<Self, SerializeError> {
-        self.0.extend(index.to_le_bytes());
+        self.0.prefix(index.into());
         Ok(self)
     }
 
@@ -178,7 +191,7 @@ impl Serializer for &mut DigestSerializer<'_> {
 
 macro_rules! impl_sequence_serializers {
     ($($part:ident::$method:ident,)*) => {
-        $(impl $part for &mut DigestSerializer<'_> {
+        $(impl<S: Sink> $part for &mut SinkSerializer<S> {
             type Ok = ();
             type Error = SerializeError;
 
@@ -202,7 +215,7 @@ impl_sequence_serializers! {
 
 macro_rules! impl_struct_serializers {
     ($($part:ident,)*) => {
-        $(impl $part for &mut DigestSerializer<'_> {
+        $(impl<S: Sink> $part for &mut SinkSerializer<S> {
             type Ok = ();
             type Error = SerializeError;
 
@@ -222,7 +235,7 @@ impl_struct_serializers! {
     SerializeStructVariant,
 }
 
-impl SerializeMap for &mut DigestSerializer<'_> {
+impl<S: Sink> SerializeMap for &mut SinkSerializer<S> {
     type Ok = ();
     type Error = SerializeError;
 

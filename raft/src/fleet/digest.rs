@@ -4,12 +4,10 @@
 //! It is computed on demand. Updating it with each entry would hash every changed row twice, which costs more than
 //! `apply` itself.
 
-mod serializer;
-
-use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::Fleet;
+use super::serializer::{Sink, serialize};
 use crate::rows::{Row, RowKey};
 
 impl Fleet {
@@ -29,9 +27,22 @@ fn row_digest(bytes: &mut Vec<u8>, key: &RowKey, row: &Row) -> u128 {
     let key = key.to_bytes();
     bytes.extend((key.len() as u64).to_le_bytes());
     bytes.extend(key);
-    let serialized = row.serialize(&mut serializer::DigestSerializer(bytes));
-    debug_assert!(serialized.is_ok(), "every row can be serialized");
+    serialize(row, &mut *bytes);
     let hash = Sha256::digest(&*bytes);
     let (first, _) = hash.split_first_chunk::<16>().unwrap_or((&[0; 16], &[]));
     u128::from_le_bytes(*first)
+}
+
+impl Sink for &mut Vec<u8> {
+    fn number<const N: usize>(&mut self, bytes: [u8; N]) {
+        self.extend(bytes);
+    }
+
+    fn prefix(&mut self, value: u64) {
+        self.extend(value.to_le_bytes());
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.extend(bytes);
+    }
 }
