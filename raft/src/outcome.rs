@@ -162,15 +162,21 @@ impl Output for Outcome {
 }
 
 impl Outcome {
+    /// Checks that the proposal took effect, whatever its output is.
+    ///
+    /// # Errors
+    /// If the proposal was rejected.
+    pub fn check(&self) -> Result<(), Rejection> {
+        if let Self::Rejected(rejection) = self { Err(rejection.clone()) } else { Ok(()) }
+    }
+
     /// Returns the output of the proposal that had this outcome.
     ///
     /// # Errors
     /// If the proposal was rejected. An outcome of another type can only have been stored for another request with the
     /// same idempotency key, and counts as [`Rejection::KeyReused`].
     pub fn into_result<T: Output>(self) -> Result<T, Rejection> {
-        if let Self::Rejected(rejection) = self {
-            return Err(rejection);
-        }
+        self.check()?;
         T::from_outcome(self).ok_or(Rejection::KeyReused)
     }
 }

@@ -96,7 +96,7 @@ impl Backend for MemoryBackend {
         View { fleet: state.fleet.clone(), applied_index: state.index }
     }
 
-    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         let is_audited = matches!(proposal, Proposal::ByOperator(_));
         assert!(
             is_audited || proposal.proposer() != ProposerKind::Operator || origin.idempotency.is_none(),

@@ -119,9 +119,7 @@ impl ChangeContext<'_> {
             proposal: proposal.clone(),
         };
         let outcome = copy.fleet.apply(view.applied_index.saturating_add(1), &entry).outcome;
-        if let Outcome::Rejected(rejection) = outcome {
-            return Err(rejection.into());
-        }
+        outcome.check()?;
         Ok((copy, outcome))
     }
 }

@@ -244,7 +244,7 @@ impl Backend for NodeBackend {
         View::clone(&self.consensus().view())
     }
 
-    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
             let committed = self.consensus().submit(origin, proposal).await;
             committed.map_err(|error| self.explain_error(error))

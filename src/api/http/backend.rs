@@ -31,7 +31,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// The [`ProposeError`] indicates whether the proposal may have taken effect.
-    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>>;
+    fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>>;
 
     /// Returns the members that this node cannot reach. Only a node that leads or is looking for a
     /// leader has this information.
@@ -151,7 +151,7 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// See [`Backend::propose`].
+    /// See [`Backend::submit`].
     fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
 
     /// Waits until a member has the given role. Returns `false` after a timeout of some seconds.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_base::timestamp::parse_rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Idempotency, Origin, Proposal};
+use ampora_raft::proposal::{Command, Idempotency, Origin, Proposal, Verdict};
 use ampora_raft::rows::{Row, RowKey};
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
@@ -21,7 +21,6 @@ use serde::de::DeserializeOwned;
 
 use crate::Api;
 use crate::http::auth::{Caller, grant};
-use crate::http::backend::Committed;
 use crate::http::idempotency::{self, idempotency};
 use crate::http::problem::{Code, Problem, ProblemDetail};
 use crate::http::request_layer::RequestPermit;
@@ -33,6 +32,13 @@ pub(crate) struct RequestId(pub(crate) Arc<str>);
 /// The client's address, set by the listener and used for rate limits, logs and audit records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddr(pub(crate) IpAddr);
+
+impl ClientAddr {
+    /// Wraps a proposal, so that its change leaves an audit record with this address.
+    pub(crate) fn audited(self, proposal: Proposal) -> Proposal {
+        proposal.by_operator(self.0.to_string().into())
+    }
+}
 
 #[cfg(test)]
 impl ClientAddr {
@@ -79,15 +85,28 @@ impl WriteRequest {
         json(&self.headers, &self.body)
     }
 
-    /// Submits a proposal on behalf of the caller, with an audit record.
+    /// Makes a proposal on behalf of the caller, with an audit record, and returns its output.
     ///
     /// # Errors
     ///
-    /// Fails if the proposal could not be committed.
-    pub(crate) async fn propose(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
-        let audited = proposal.by_operator(self.client.0.to_string().into());
-        let committed = api.backend.propose(self.origin.clone(), audited).await?;
-        Ok(committed)
+    /// Fails if the proposal is rejected or could not be committed.
+    pub(crate) async fn propose<C: Command>(&self, api: &Api, command: C) -> Result<C::Output, Problem> {
+        Ok(self.submit(api, command.into()).await?.into_result()?)
+    }
+
+    /// Like [`Self::propose`], for a proposal of any kind. A rejection is returned as an outcome.
+    pub(crate) async fn submit(&self, api: &Api, proposal: Proposal) -> Result<Outcome, Problem> {
+        Ok(api.backend.submit(self.origin.clone(), self.client.audited(proposal)).await?.outcome)
+    }
+
+    /// Makes an additional proposal for this request, without an audit record; see [`Self::step_origin`].
+    pub(crate) async fn propose_step<C: Command>(&self, api: &Api, command: C) -> Result<Verdict<C>, Problem> {
+        Ok(api.backend.submit(self.step_origin(), command.into()).await?.outcome.into_result())
+    }
+
+    /// Makes an additional proposal for this request that has its own audit record. Fails if it is rejected.
+    pub(crate) async fn submit_audited_step(&self, api: &Api, proposal: Proposal) -> Result<(), Problem> {
+        Ok(api.backend.submit(self.step_origin(), self.client.audited(proposal)).await?.outcome.check()?)
     }
 
     /// Returns the stored outcome if this request is a replay.
@@ -223,14 +242,13 @@ impl ReadRequest {
     /// # Errors
     ///
     /// Fails if the proposal could not be committed.
-    pub(crate) async fn audit(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
+    pub(crate) async fn audit(&self, api: &Api, note: impl Command<Output = ()>) -> Result<(), Problem> {
         let origin = Origin {
             actor: self.caller.actor.clone(),
             request_id: audit_request_id(&self.request_id, &self.caller),
             idempotency: None,
         };
-        let audited = proposal.by_operator(self.client.0.to_string().into());
-        Ok(api.backend.propose(origin, audited).await?)
+        Ok(api.backend.submit(origin, self.client.audited(note.into())).await?.outcome.check()?)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
-use ampora_raft::outcome::{Outcome, RegionRejection, Rejection};
+use ampora_raft::outcome::{RegionRejection, Rejection};
 
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
@@ -103,15 +103,6 @@ impl From<ProposeError> for Problem {
         };
         Problem::new(code, error)
     }
-}
-
-/// Converts a rejection to its problem, and any other unexpected outcome to an internal error.
-pub(crate) fn outcome_error(outcome: Outcome) -> Problem {
-    if let Outcome::Rejected(rejection) = outcome {
-        return rejection.into();
-    }
-    tracing::error!(?outcome, "the proposal had an unexpected outcome");
-    Problem::new(Code::Internal, "the proposal had an unexpected outcome")
 }
 
 /// Logs a failure to read a stored body and returns an internal error.

@@ -9,8 +9,7 @@ use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
     TOKEN_USES_MAX,
 };
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, Proposal};
+use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken};
 use ampora_raft::records::{EnrollmentToken, Role};
 use ampora_rest::enrollment_tokens::{
     self as rest, CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenList, EnrollmentTokenState,
@@ -29,7 +28,6 @@ use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, OPERATOR, Route};
 use crate::resources::tokens::{TokenExpiry, validate_token_name};
 
@@ -101,11 +99,8 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         created_ms: now.wall_ms,
         created_by: write.origin.actor.clone(),
     };
-    let proposal = Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token });
-    let committed = write.propose(&api, proposal).await?;
-    let Outcome::EnrollmentToken(created) = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
-    };
+    let proposal = CreateEnrollmentToken { token };
+    let created = write.propose(&api, proposal).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
     // The IDs differ if the request was replayed. It then returns the original token, whose secret is not stored.
     if created.id == id {
@@ -119,11 +114,8 @@ async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() });
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    let proposal = DeleteEnrollmentToken { id: id.into() };
+    write.propose(&api, proposal).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -83,8 +83,7 @@ impl SessionScope {
         };
         let proposal = Proposal::ChangeBrowserSessions(ChangeBrowserSessions { token: token.id.clone(), change });
         // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
-        let proposal =
-            if token.role > Role::Viewer { proposal.by_operator(author.client.0.to_string().into()) } else { proposal };
-        Ok(api.backend.propose(origin, proposal).await?.index)
+        let proposal = if token.role > Role::Viewer { author.client.audited(proposal) } else { proposal };
+        Ok(api.backend.submit(origin, proposal).await?.index)
     }
 }

@@ -1,8 +1,8 @@
 //! `DELETE /agents/{uid}`: removes a disconnected agent from the fleet. Its history is retained.
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{ForgetAgent, Proposal};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::ForgetAgent;
 use ampora_rest::agents::AgentState;
 use axum::extract::State;
 use http::StatusCode;
@@ -12,7 +12,6 @@ use super::response::AgentPresenter;
 use crate::Api;
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 
 /// The maximum number of log entries per request. Forgetting an agent ends its deliveries, about 250 per entry, and an
 /// agent has at most one delivery per dispatch.
@@ -25,20 +24,16 @@ pub(super) async fn forget(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let uid = parse_uid(&uid)?;
-    let mut committed = write.propose(&api, forget_proposal(&api, uid)?).await?;
+    let mut removal = write.propose(&api, forget_proposal(&api, uid)?).await?;
     for _ in 0..STEPS_MAX {
-        let Outcome::Removed { more, .. } = committed.outcome else {
-            return Err(outcome_error(committed.outcome));
-        };
-        if !more {
+        if !removal.more {
             return Ok(StatusCode::NO_CONTENT);
         }
         // Only the first step creates an audit record.
-        let step = forget_proposal(&api, uid)?;
-        committed = api.backend.propose(write.step_origin(), step).await?;
-        if committed.outcome == Outcome::Rejected(Rejection::UnknownAgent(uid)) {
-            return Ok(StatusCode::NO_CONTENT);
-        }
+        removal = match write.propose_step(&api, forget_proposal(&api, uid)?).await? {
+            Err(Rejection::UnknownAgent(_)) => return Ok(StatusCode::NO_CONTENT),
+            verdict => verdict?,
+        };
     }
     Err(Rejection::AgentConnected(uid).into())
 }
@@ -49,7 +44,7 @@ pub(super) async fn forget(
 /// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are not
 /// rejected here but when the proposal is applied, so that a repeated request with the same idempotency key still gets
 /// its original response.
-fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
+fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let record = view.fleet.agent(uid);
@@ -63,5 +58,5 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
         Some((record, AgentState::Disconnected)) => view.fleet.valid_session(record).map(|session| session.fence),
         Some((_, AgentState::Connected)) | None => None,
     };
-    Ok(Proposal::ForgetAgent(ForgetAgent { agent: uid, fence }))
+    Ok(ForgetAgent { agent: uid, fence })
 }

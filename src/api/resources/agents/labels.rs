@@ -9,7 +9,6 @@ use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, SetLabels};
 use ampora_rest::agents::{Agent, LabelsQuery, ServerLabels};
 use ampora_rest::changes::WouldChange;
@@ -22,7 +21,6 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
-use crate::http::reject::outcome_error;
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(super) async fn put_labels(
@@ -83,10 +81,7 @@ async fn set_labels(
             return Ok(Json(body));
         }
     }
-    let committed = write.propose(api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    write.submit(api, proposal).await?.check()?;
     agent_response(api, &api.backend.view(), uid).map(Json)
 }
 

@@ -2,8 +2,7 @@
 //!
 //! A *raw* read returns them without redaction. It requires the admin role and is audited.
 
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{NoteRead, Proposal};
+use ampora_raft::proposal::NoteRead;
 use ampora_raft::records::Role;
 use ampora_rest::agents::{BodyQuery, EffectiveConfig, EffectiveFile};
 use ampora_view::redact;
@@ -16,7 +15,6 @@ use crate::http::auth;
 use crate::http::backend::ReportedFile;
 use crate::http::extract::ReadRequest;
 use crate::http::problem::Problem;
-use crate::http::reject::outcome_error;
 
 /// Whether a body is returned without redaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +47,7 @@ impl RawAccess {
         if !self.is_raw() {
             return Ok(());
         }
-        let committed = reader.audit(api, Proposal::NoteRead(note)).await?;
-        if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
+        reader.audit(api, note).await
     }
 
     /// Converts a reported file. Invalid UTF-8 is returned as base64 in a raw read, and with

@@ -8,7 +8,6 @@ mod tests;
 
 use ampora_changes::apply::{ApplyStep, plan};
 use ampora_changes::impact::check_limit;
-use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{DeleteConfiguration, Proposal};
 use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult};
 use ampora_rest::changes::ChangeQuery;
@@ -20,7 +19,6 @@ use crate::Api;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{OPERATOR, Route};
 use crate::resources::configurations::delete_configuration;
 
@@ -104,14 +102,12 @@ async fn propose_step(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Re
             delete_configuration(api, &write, name).await?;
             continue;
         }
-        let committed = if matches!(proposal, Proposal::StageBody(_)) {
-            api.backend.propose(write.step_origin(), proposal).await?
+        let outcome = if matches!(proposal, Proposal::StageBody(_)) {
+            api.backend.submit(write.step_origin(), proposal).await?.outcome
         } else {
-            write.propose(api, proposal).await?
+            write.submit(api, proposal).await?
         };
-        if matches!(committed.outcome, Outcome::Rejected(_)) {
-            return Err(outcome_error(committed.outcome));
-        }
+        outcome.check()?;
     }
     Ok(())
 }

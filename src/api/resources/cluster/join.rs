@@ -10,8 +10,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_cluster::token::{ADDRESSES_MAX, DecodedJoinToken, KEYS_MAX};
 use ampora_raft::fleet::limits::JOIN_USES_MAX;
 use ampora_raft::ids::NodeId;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateJoinToken, Proposal};
+use ampora_raft::proposal::CreateJoinToken;
 use ampora_raft::records;
 use ampora_rest::join::{CREATE_JOIN_TOKEN, JOIN_CLUSTER, Join, JoinToken, Joining, NewJoinToken};
 use axum::Json;
@@ -24,7 +23,6 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::WriteRequest;
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 /// Maximum lifetime of a join token: thirty days.
@@ -92,10 +90,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
-    let committed = write.propose(&api, Proposal::CreateJoinToken(CreateJoinToken { token: record })).await?;
-    let Outcome::JoinToken(stored_id) = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
-    };
+    let stored_id = write.propose(&api, CreateJoinToken { token: record }).await?;
     // The listener is already open. Calling this again makes it accept the new token immediately.
     api.backend.open_peer_listener().await?;
     let fleet = api.backend.view().fleet;

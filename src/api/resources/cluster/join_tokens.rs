@@ -1,8 +1,7 @@
 //! `/cluster/join-tokens`: lists and revokes join tokens.
 
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{DeleteJoinToken, Proposal};
+use ampora_raft::proposal::DeleteJoinToken;
 use ampora_raft::records;
 use ampora_rest::join::{DELETE_JOIN_TOKEN, JoinTokenList, JoinTokenState, JoinTokenSummary, LIST_JOIN_TOKENS};
 use ampora_rest::paging::PageQuery;
@@ -15,7 +14,6 @@ use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -52,11 +50,8 @@ async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteJoinToken(DeleteJoinToken { id: id.into() });
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    let proposal = DeleteJoinToken { id: id.into() };
+    write.propose(&api, proposal).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -4,8 +4,8 @@
 
 use ampora_raft::fleet::first_version;
 use ampora_raft::ids::NodeId;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, SetFeatureLevel, TransferLeader};
+use ampora_raft::outcome::RequestedTransfer;
+use ampora_raft::proposal::{SetFeatureLevel, TransferLeader};
 use ampora_rest::cluster::{
     FeatureLevel, FinalizeQuery, Leader, NewFeatureLevel, NewLeader, SET_FEATURE_LEVEL, TRANSFER_LEADER,
 };
@@ -18,7 +18,6 @@ use crate::Api;
 use crate::http::backend::{MemberStep, RaftStatus, View};
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -44,11 +43,8 @@ async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Le
         check_transfer(&view, &status, target)?;
     }
     let mut must_transfer = target.is_none() || target != status.leader;
-    let proposal = Proposal::TransferLeader(TransferLeader { before: status.leader, to: target, term: status.term });
-    let committed = write.propose(&api, proposal).await?;
-    let Outcome::LeaderAsked { term } = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
-    };
+    let proposal = TransferLeader { before: status.leader, to: target, term: status.term };
+    let RequestedTransfer { term } = write.propose(&api, proposal).await?;
     // `term` is the term of the first attempt. A repeated request retries the transfer only if no election has
     // happened since.
     must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
@@ -87,10 +83,7 @@ async fn finalize(
         return Err(Problem::new(Code::LevelRefused, text));
     }
     if !dry_run {
-        let committed = write.propose(&api, Proposal::SetFeatureLevel(SetFeatureLevel { level })).await?;
-        if committed.outcome != Outcome::Done {
-            return Err(outcome_error(committed.outcome));
-        }
+        write.propose(&api, SetFeatureLevel { level }).await?;
     } else if !(previous_level..=max_level).contains(&level) {
         let text = format!("the level must be between {previous_level} and {max_level}");
         return Err(Problem::new(Code::LevelRefused, text));

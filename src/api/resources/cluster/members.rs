@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use ampora_cluster::quorum::Voters;
 use ampora_raft::ids::NodeId;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, RemoveNode, SetMemberRole};
+use ampora_raft::proposal::{RemoveNode, SetMemberRole};
 use ampora_raft::records::{IdempotencyRow, MemberRole};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_rest::cluster::{self as rest, Membership, NodeRole, REMOVE_MEMBER, SET_MEMBER_ROLE};
@@ -20,7 +19,6 @@ use crate::Api;
 use crate::http::backend::{RaftStatus, View};
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -64,11 +62,8 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
         is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
     let before = role_of(&status, node);
-    let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    let proposal = SetMemberRole { node, before, role };
+    write.propose(&api, proposal).await?;
     // A replayed request may have been superseded by a newer one.
     let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
     let is_done = !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
@@ -121,10 +116,7 @@ async fn remove(
             demote_before_removal(&api, &write, node).await?;
         }
     }
-    let committed = write.propose(&api, Proposal::RemoveNode(RemoveNode { node })).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    write.propose(&api, RemoveNode { node }).await?;
     let mut membership = membership(&api.backend.status());
     // The node stays a learner briefly, to receive the log entry for its removal. Omit it from the response.
     membership.learners.retain(|learner| *learner != id);
@@ -137,12 +129,8 @@ async fn remove(
 async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
     let (status, role) = (api.backend.status(), MemberRole::Learner);
     let before = role_of(&status, node);
-    let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
-    let audited = proposal.by_operator(write.client.0.to_string().into());
-    let committed = api.backend.propose(write.step_origin(), audited).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    let proposal = SetMemberRole { node, before, role };
+    write.submit_audited_step(api, proposal.into()).await?;
     if api.backend.wait_for_role(node, role).await {
         return Ok(());
     }

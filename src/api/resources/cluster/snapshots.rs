@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{NoteSnapshot, Proposal, SnapshotStep};
+use ampora_raft::proposal::{NoteSnapshot, SnapshotStep};
 use ampora_rest::paging::NoQuery;
 use ampora_rest::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
 use ampora_storage::backup::{self, BodyRemoved, Header};
@@ -33,7 +32,6 @@ use crate::Api;
 use crate::http::backend::Backend;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 /// Number of chunks buffered per download, of about 256 KiB each.
@@ -131,10 +129,7 @@ async fn take(
     }
     let id = snapshot_id(&write);
     let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
-    let committed = write.propose(&api, Proposal::NoteSnapshot(note)).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    write.propose(&api, note).await?;
     let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_ms) {
         Some(retained) => retained,
         None => {
@@ -209,10 +204,7 @@ async fn read(
         return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
     };
     let note = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
-    let committed = reader.audit(&api, Proposal::NoteSnapshot(note)).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    reader.audit(&api, note).await?;
     let disposition = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
         snapshot.header.lineage >> 96,

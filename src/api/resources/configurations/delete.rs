@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{DeleteConfiguration, Proposal};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::DeleteConfiguration;
 use axum::extract::State;
 use http::StatusCode;
 
 use crate::Api;
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 
 /// Maximum number of log entries per request. Each entry removes about seven or more versions, and a configuration has
 /// at most 1000, so this is enough.
@@ -27,20 +26,17 @@ pub(super) async fn delete(
 
 /// Proposes the deletion of a configuration until none of its versions is left.
 pub(crate) async fn delete_configuration(api: &Api, write: &WriteRequest, name: &Arc<str>) -> Result<(), Problem> {
-    let proposal = || Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(name) });
-    let mut committed = write.propose(api, proposal()).await?;
+    let proposal = || DeleteConfiguration { name: Arc::clone(name) };
+    let mut removal = write.propose(api, proposal()).await?;
     for _ in 0..STEPS_MAX {
-        let Outcome::Removed { more, .. } = committed.outcome else {
-            return Err(outcome_error(committed.outcome));
-        };
-        if !more {
+        if !removal.more {
             return Ok(());
         }
         // Only the first step creates an audit record.
-        committed = api.backend.propose(write.step_origin(), proposal()).await?;
-        if matches!(committed.outcome, Outcome::Rejected(Rejection::UnknownConfiguration(_))) {
-            return Ok(());
-        }
+        removal = match write.propose_step(api, proposal()).await? {
+            Err(Rejection::UnknownConfiguration(_)) => return Ok(()),
+            verdict => verdict?,
+        };
     }
     let detail = "versions of the configuration are left: delete it again";
     Err(Problem::new(Code::Internal, detail))

@@ -23,8 +23,8 @@ use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
 use ampora_proto::config::{self, Files};
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateVersion, NoteVersionRead, Proposal};
+use ampora_raft::outcome::StoredVersion;
+use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
 use ampora_raft::records::{Configuration, Rendering, Role, Version};
 use ampora_rest::configurations::{
     ConfigurationList, ConfigurationListQuery, ConfigurationUser, UploadQuery, VersionQuery, VersionWithFiles,
@@ -44,7 +44,7 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, name_contains, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::{outcome_error, read_error};
+use crate::http::reject::read_error;
 use crate::http::{auth, precondition};
 
 /// `GET /configurations`.
@@ -191,13 +191,9 @@ async fn audit_raw_read(
     version: &Version,
     compared_with: Option<u32>,
 ) -> Result<(), Problem> {
-    let note = Proposal::NoteVersionRead(NoteVersionRead {
-        configuration: Arc::clone(&configuration.name),
-        version: version.number,
-        compared_with,
-    });
-    let committed = reader.audit(api, note).await?;
-    if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
+    let note =
+        NoteVersionRead { configuration: Arc::clone(&configuration.name), version: version.number, compared_with };
+    reader.audit(api, note).await
 }
 
 /// `POST /configurations/{name}/versions` and `PUT /configurations/{name}`: creates a version, unless the newest one
@@ -226,10 +222,7 @@ async fn create(
         // An out-of-range `If-Match` value never matches the newest version.
         after: expected_newest.map(|newest| u32::try_from(newest).unwrap_or(u32::MAX)),
     };
-    let committed = write.propose(&api, Proposal::CreateVersion(version)).await?;
-    let Outcome::Version { version, created } = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
-    };
+    let StoredVersion { version, created } = write.propose(&api, version).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let configuration = find_configuration(&api.backend.view().fleet, &name)?.clone();
     let body = created_version(&configuration, &version, findings);
@@ -239,10 +232,7 @@ async fn create(
 /// Writes the encoded files to the log, one part per entry.
 async fn stage(api: &Api, write: &WriteRequest, hash: ConfigHash, files: &Files) -> Result<(), Problem> {
     for proposal in staging_proposals(hash, files)? {
-        let committed = api.backend.propose(write.step_origin(), proposal).await?;
-        if committed.outcome != Outcome::Done {
-            return Err(outcome_error(committed.outcome));
-        }
+        api.backend.submit(write.step_origin(), proposal).await?.outcome.check()?;
     }
     Ok(())
 }

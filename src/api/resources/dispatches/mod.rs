@@ -13,8 +13,7 @@ use ampora_changes::scan::STRIDE;
 use ampora_proto::capabilities::agent;
 use ampora_raft::fleet::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
 use ampora_raft::ids::{DispatchId, InstanceUid};
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch, Proposal};
+use ampora_raft::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch};
 use ampora_raft::records::{Action, Dispatch, DispatchState, Target};
 use ampora_raft::rows::RowKey;
 use ampora_rest::changes::ChangeQuery;
@@ -37,7 +36,6 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{OPERATOR, Route, VIEWER};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -134,16 +132,13 @@ async fn create(
         return Ok(Json(recipients.to_dry_run()).into_response());
     }
     let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);
-    let proposal = Proposal::CreateDispatch(CreateDispatch {
+    let proposal = CreateDispatch {
         action,
         target: target_choice.into_target(&recipients, is_paced),
         requires: required_capabilities,
         expires_in_ms,
-    });
-    let committed = write.propose(&api, proposal).await?;
-    let Outcome::Dispatch(dispatch) = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
     };
+    let dispatch = write.propose(&api, proposal).await?;
     let dispatch = target::add_agents(&api, &write, dispatch, &recipients.agents).await?;
     if let Target::Agent(uid) = &dispatch.target {
         let view = api.backend.view();
@@ -193,8 +188,8 @@ async fn finish_if_unmatched(api: &Api, write: &WriteRequest, created: Arc<Dispa
             return current;
         };
         let dispatch = created.id;
-        let proposal = Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor });
-        let result = api.backend.propose(write.step_origin(), proposal).await;
+        let proposal = ExpandDispatch { dispatch, cursor };
+        let result = write.propose_step(api, proposal).await;
         if result.is_err() {
             return current;
         }
@@ -263,17 +258,14 @@ async fn cancel(
     write: WriteRequest,
 ) -> Result<Json<rest::Dispatch>, Problem> {
     let id = parse_id(&id)?;
-    let proposal = || Proposal::CancelDispatch(CancelDispatch { dispatch: id });
-    let mut committed = write.propose(&api, proposal()).await?;
+    let proposal = || CancelDispatch { dispatch: id };
+    let mut cancelled = write.propose(&api, proposal()).await?;
     for _ in 0..CANCEL_STEPS_MAX {
-        let Outcome::Deliveries { more, .. } = committed.outcome else {
-            return Err(outcome_error(committed.outcome));
-        };
-        if !more {
+        if !cancelled.more {
             break;
         }
         // Only the first step creates an audit record.
-        committed = api.backend.propose(write.step_origin(), proposal()).await?;
+        cancelled = write.propose_step(&api, proposal()).await??;
     }
     let view = api.backend.view();
     let dispatch = view

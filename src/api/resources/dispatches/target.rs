@@ -10,8 +10,8 @@ use ampora_changes::scan::STRIDE;
 use ampora_raft::bulk::FIRST_BATCH;
 use ampora_raft::fleet::limits::DELIVERIES_STEP;
 use ampora_raft::ids::{DispatchId, InstanceUid};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{DispatchMove, MoveDispatch, Proposal};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::{DispatchMove, MoveDispatch};
 use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_raft::selector::Selector;
 use ampora_rest::dispatches::{NewTarget, UidText};
@@ -21,7 +21,6 @@ use super::recipients::Recipients;
 use crate::Api;
 use crate::http::extract::WriteRequest;
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::resources::agents::filter::parse_filter;
 
 /// Maximum number of UIDs in `agents`.
@@ -180,14 +179,11 @@ async fn propose_add(
 ) -> Result<(), Problem> {
     for _ in 0..ADD_ATTEMPTS {
         let to = DispatchMove::Add(agents.to_vec());
-        let step = Proposal::MoveDispatch(MoveDispatch { dispatch, to });
-        let outcome = api.backend.propose(write.step_origin(), step).await?.outcome;
-        // `CursorMoved` is not an error: the dispatch already has all its agents, or was cancelled.
-        if matches!(outcome, Outcome::Deliveries { more: false, .. } | Outcome::Rejected(Rejection::CursorMoved)) {
-            return Ok(());
-        }
-        if matches!(outcome, Outcome::Rejected(_)) {
-            return Err(outcome_error(outcome));
+        match write.propose_step(api, MoveDispatch { dispatch, to }).await? {
+            Ok(added) if added.more => {}
+            // `CursorMoved` is not an error: the dispatch already has all its agents, or was cancelled.
+            Ok(_) | Err(Rejection::CursorMoved) => return Ok(()),
+            Err(rejection) => return Err(rejection.into()),
         }
     }
     Err(Problem::new(Code::Overloaded, "there is no room for more deliveries"))

@@ -17,7 +17,7 @@ use ampora_changes::members::{self, GroupCounts, count_members_by_group};
 use ampora_changes::names::validate_name;
 use ampora_changes::render::RENDER_ATTEMPTS;
 use ampora_changes::{DryRun, Safeguards};
-use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::outcome::{Rejection, StoredGroup};
 use ampora_raft::proposal::{DeleteGroup, Proposal};
 use ampora_raft::records::{Group, Pace, Role};
 use ampora_rest::changes::ChangeQuery;
@@ -35,7 +35,6 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{ListKind, PageKeys, PageRequest, name_contains, take};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 
 /// `GET /groups`: lists the groups, sorted by name.
 async fn list(
@@ -120,7 +119,7 @@ async fn put(
     let is_new = current_revision(&api, &name).is_none();
     let mut change = to_change(body, Arc::clone(&name), revision)?;
     change.group.pace = change.group.pace.or(is_new.then_some(Pace::SlowStart));
-    let outdated_rejection = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
+    let outdated_rejection = Rejection::RenderingOutdated(Arc::clone(&name));
     for _ in 0..RENDER_ATTEMPTS {
         let view = api.backend.view();
         let prepared = change.clone().prepare(&api, &view.fleet, &BTreeMap::new()).await?;
@@ -129,13 +128,13 @@ async fn put(
         if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
             return dry_run_response(&api, dry_run).await;
         }
-        let outcome = write.propose(&api, prepared.proposal).await?.outcome;
-        if outcome != outdated_rejection {
-            return committed_response(&api, outcome).await;
+        let outcome = write.submit(&api, prepared.proposal).await?.into_result();
+        if outcome.as_ref().err() != Some(&outdated_rejection) {
+            return Ok(committed_response(&api, outcome?).await);
         }
         change.pin_version(&api.backend.view().fleet);
     }
-    Err(outcome_error(outdated_rejection))
+    Err(outdated_rejection.into())
 }
 
 /// Proposes or dry-runs a change to a group, and responds with the group.
@@ -150,22 +149,17 @@ async fn change_group(
     if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
         return dry_run_response(api, dry_run).await;
     }
-    committed_response(api, write.propose(api, proposal).await?.outcome).await
+    Ok(committed_response(api, write.submit(api, proposal).await?.into_result()?).await)
 }
 
 /// Builds the response to a committed change of a group.
-async fn committed_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
-    let Outcome::Group { group, created } = outcome else {
-        return Err(outcome_error(outcome));
-    };
+async fn committed_response(api: &Api, StoredGroup { group, created }: StoredGroup) -> Response {
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(group_response(api, status, &group, Role::Operator).await)
+    group_response(api, status, &group, Role::Operator).await
 }
 
 async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Problem> {
-    let Outcome::Group { group, .. } = dry_run.outcome else {
-        return Err(outcome_error(dry_run.outcome));
-    };
+    let StoredGroup { group, .. } = dry_run.outcome.into_result()?;
     let mut body = group_body(&dry_run.view.fleet, &group, &dry_run.counts.members, Role::Operator);
     body.taken_by = Some(dry_run.counts.taken_by.largest());
     body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
@@ -190,9 +184,6 @@ async fn delete(
         let body = DeleteDryRun { dry_run: true, name, would_change: dry_run.affected };
         return Ok(Json(body).into_response());
     }
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    write.submit(&api, proposal).await?.check()?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -81,7 +81,7 @@ async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallErro
 /// Writes the roster of another cluster to the log, by proposing the `step` that contains it.
 pub(super) async fn record_roster(api: &Api, region: &str, step: RegionStep) {
     let origin = origin::of_node(api.backend.status().node);
-    let proposing = api.backend.propose(origin, region_proposal(region, None, step));
+    let proposing = api.backend.submit(origin, region_proposal(region, None, step).into());
     if let Ok(Ok(_)) = timeout(ROSTER_WRITE_TIMEOUT, proposing).await {
         tracing::info!(region, "the keys or addresses of another cluster have changed");
     }

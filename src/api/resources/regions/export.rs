@@ -23,8 +23,8 @@ use serde_json::{Map, Value, json};
 use url::form_urlencoded::byte_serialize;
 
 use super::read::OBJECT_BYTES_MAX;
+use super::region_proposal;
 use super::remote::Remote;
-use super::{region_proposal, require_done};
 use crate::Api;
 use crate::http::auth::grant;
 use crate::http::extract::{TOKEN_SEPARATOR, WriteRequest};
@@ -114,8 +114,7 @@ pub(crate) async fn start_rollout(
         Err(problem) if problem.code() == Code::VersionNotFound => {
             let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
             let note = region_proposal(region, None, RegionStep::SendVersion(configuration.name.clone(), number));
-            let audited = note.by_operator(write.client.0.to_string().into());
-            require_done(api.backend.propose(write.step_origin(), audited).await?)?;
+            write.submit_audited_step(api, note.into()).await?;
             // A request with files only stores the version and previews the rollout. One without files starts it.
             let preview = send(Some(files)).await?;
             if query.is_dry_run() { preview } else { send(None).await? }

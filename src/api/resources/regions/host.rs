@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
-use ampora_raft::proposal::{Origin, Proposal, RegionStep};
+use ampora_raft::proposal::{ChangeRegion, Origin, Proposal, RegionStep};
 use ampora_raft::records::{Grant, Roster};
 use ampora_regions::wire::{self, MESSAGE_BYTES_MAX};
 use ampora_rest::between_regions::{
@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{check_name, contact, region_proposal, require_done};
+use super::{check_name, contact, region_proposal};
 use crate::Api;
 use crate::http::auth::Access;
 use crate::http::auth::grant::{self, InvitedCluster, RegionKey};
@@ -69,7 +69,7 @@ async fn accept(
         RegionStep::Accept(key, validate_roster(&acceptance.roster)?),
     );
     // Apply the proposal to a copy first, so that a used or expired token causes no write to the Raft log.
-    api.change_context(origin(&parts, name)).apply_to_copy(&view, &proposal)?;
+    api.change_context(origin(&parts, name)).apply_to_copy(&view, &proposal.clone().into())?;
     if own_name != acceptance.region {
         return Err(Problem::new(
             Code::RegionNameClash,
@@ -143,10 +143,10 @@ fn origin(parts: &Parts, cluster: &str) -> Origin {
 }
 
 /// Proposes a change on behalf of the invited `cluster`, with an audit record.
-async fn propose(api: &Api, parts: &Parts, cluster: &str, proposal: Proposal) -> Result<(), Problem> {
+async fn propose(api: &Api, parts: &Parts, cluster: &str, change: ChangeRegion) -> Result<(), Problem> {
     let client_address = parts.extensions.get().map(|ClientAddr(address)| address.to_string());
-    let audited = proposal.by_operator(client_address.unwrap_or_default().into());
-    require_done(api.backend.propose(origin(parts, cluster), audited).await?)
+    let audited = Proposal::from(change).by_operator(client_address.unwrap_or_default().into());
+    Ok(api.backend.submit(origin(parts, cluster), audited).await?.outcome.check()?)
 }
 
 /// Builds the answer to the cluster called `invited`: its grant, and this cluster's roster and summary.

@@ -17,7 +17,7 @@ use axum::extract::State;
 use http::StatusCode;
 use serde_json::json;
 
-use super::{check_name, region_proposal, require_done};
+use super::{check_name, region_proposal};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
@@ -72,7 +72,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
         rollouts: [].into(),
     });
     let own_name = api.cluster_name(&view.fleet);
-    require_done(write.propose(&api, region_proposal(&form.name, own_name.clone(), step)).await?)?;
+    write.propose(&api, region_proposal(&form.name, own_name.clone(), step)).await?;
     // On a replay, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
@@ -114,6 +114,6 @@ async fn revoke(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    require_done(write.propose(&api, region_proposal(&name, None, RegionStep::Revoke)).await?)?;
+    write.propose(&api, region_proposal(&name, None, RegionStep::Revoke)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::export::with_operator_headers;
 use super::remote::{self, READ_TIMEOUT};
-use super::{check_name, contact, region_proposal, require_done};
+use super::{check_name, contact, region_proposal};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
@@ -76,12 +76,12 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
         let add_region =
             |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));
         api.change_context(write.step_origin())
-            .apply_to_copy(&view, &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
+            .apply_to_copy(&view, &add_region(own_name.clone(), Grant::Read, roster.clone()).into())?;
         let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
         let refused = |error| acceptance_error(&name, &error);
         let contact = accept(&api, &write, &link, own_name).await.map_err(refused)?;
         let (grant, roster) = wire::parse_contact(&contact, token.cluster).map_err(refused)?;
-        require_done(write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), grant, roster)).await?)?;
+        write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), grant, roster)).await?;
         api.remote(&name)?.record_contact(api.backend.now().wall_ms, Ok(contact));
     }
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
@@ -123,7 +123,7 @@ async fn remove(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let remote = api.remote(&name);
-    require_done(write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?)?;
+    write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?;
     // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
     // added again since the original request.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {

@@ -18,17 +18,14 @@ use std::sync::Arc;
 
 use ampora_base::config::{UNNAMED_CLUSTER, check_cluster_name};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
+use ampora_raft::proposal::{ChangeRegion, RegionStep};
 
 pub(crate) use self::events::RegionWatch;
 pub(crate) use self::export::start_rollout;
 pub(crate) use self::spec::describe_parameter;
 pub(crate) use self::target::route_by_region;
 use crate::Api;
-use crate::http::backend::Committed;
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::Route;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -49,13 +46,8 @@ impl Api {
 
 /// Builds the Raft proposal that applies `step` to the region or invitation called `name`. `own_name` is the
 /// name of this cluster.
-pub(crate) fn region_proposal(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> Proposal {
-    Proposal::ChangeRegion(Box::new(ChangeRegion { name: name.into(), own_name, step }))
-}
-
-/// Converts any outcome other than `Done` to an error.
-fn require_done(committed: Committed) -> Result<(), Problem> {
-    if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
+pub(crate) fn region_proposal(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> ChangeRegion {
+    ChangeRegion { name: name.into(), own_name, step }
 }
 
 fn check_name(name: &str) -> Result<(), Problem> {

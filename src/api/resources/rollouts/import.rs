@@ -15,7 +15,7 @@ use ampora_changes::versions::{file_metadata, is_stored, staging_proposals};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
 use ampora_raft::records::{Gate, GateAction, Gates};
 use ampora_regions::wire::ExportedRollout;
@@ -32,7 +32,6 @@ use crate::Api;
 use crate::http::auth::grant::InvitedCluster;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -211,10 +210,7 @@ async fn store_version(
     let dry_run = dry_run.ok_or_else(|| Problem::new(Code::Internal, "the rollout was not tried"))?;
     if !safeguards.query.is_dry_run() {
         for proposal in proposals {
-            let audited = proposal.by_operator(write.client.0.to_string().into());
-            if let rejected @ Outcome::Rejected(_) = api.backend.propose(write.step_origin(), audited).await?.outcome {
-                return Err(outcome_error(rejected));
-            }
+            write.submit_audited_step(api, proposal).await?;
         }
     }
     preview_response(dry_run).await

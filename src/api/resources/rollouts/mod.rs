@@ -8,9 +8,12 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
+use ampora_raft::records::RolloutRecord;
 use ampora_rest::rollouts::{AdvanceQuery, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
 use ampora_rollouts::phase;
 use axum::extract::State;
@@ -23,7 +26,6 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageKeys, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::resources::regions;
 
 /// `GET /rollouts`, the newest first.
@@ -138,18 +140,15 @@ async fn propose_command(
 ) -> Result<Json<Rollout>, Problem> {
     let rollout = parse_id(id)?;
     let proposal = match &write.calling_cluster {
-        Some(cluster) => regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command)),
+        Some(cluster) => regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command)).into(),
         None => Proposal::SteerRollout(SteerRollout { rollout, to: command }),
     };
-    let committed = write.propose(api, proposal).await?;
-    rollout_response(api, committed.outcome)
+    rollout_response(api, write.submit(api, proposal).await?)
 }
 
-/// Responds with the rollout in `outcome`, or converts any other outcome to a problem.
+/// Responds with the rollout in `outcome`, or converts a rejection to a problem.
 fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<Rollout>, Problem> {
-    let Outcome::Rollout(record) = outcome else {
-        return Err(outcome_error(outcome));
-    };
+    let record: Arc<RolloutRecord> = outcome.into_result()?;
     let view = api.backend.view();
     let mut body = rollout_body(&view.fleet, &record, api.backend.now());
     body.applied_index = Some(view.applied_index);

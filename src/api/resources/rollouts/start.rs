@@ -10,6 +10,7 @@ use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, StartRollout};
+use ampora_raft::records::RolloutRecord;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::rollout_plans::NewRollout;
 use ampora_rest::rollouts::SHOW_ROLLOUT;
@@ -23,7 +24,6 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::reject::outcome_error;
 use crate::resources::regions;
 
 /// `POST /rollouts`.
@@ -54,19 +54,19 @@ impl RolloutStarter<'_> {
     ///
     /// Tries again if the rendering is outdated by the time the proposal is applied.
     pub(super) async fn run(&self, mut start: StartRollout) -> Result<Response, Problem> {
-        let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&start.group)));
+        let outdated = Rejection::RenderingOutdated(Arc::clone(&start.group));
         for _ in 0..RENDER_ATTEMPTS {
             let view = self.api.backend.view();
             let (proposal, dry_run) = self.prepare(&view, &mut start, &BTreeMap::new()).await?;
             if let Some(dry_run) = dry_run.filter(|_| self.safeguards.query.is_dry_run()) {
                 return preview_response(dry_run).await;
             }
-            let outcome = self.write.propose(self.api, proposal).await?.outcome;
-            if outcome != outdated {
+            let outcome = self.write.submit(self.api, proposal).await?;
+            if outcome.check().as_ref() != Err(&outdated) {
                 return created_response(self.api, outcome);
             }
         }
-        Err(outcome_error(outdated))
+        Err(outdated.into())
     }
 
     /// Renders the version and checks the rollout against `view`. `new_files` holds the files that are not stored yet.
@@ -82,7 +82,7 @@ impl RolloutStarter<'_> {
         let prepared = rollouts::prepare(api, &view.fleet, start, new_files).await?;
         let boxed_start = Box::new(start.clone());
         let proposal = match &write.calling_cluster {
-            Some(cluster) => regions::region_proposal(cluster, None, RegionStep::StartRollout(boxed_start)),
+            Some(cluster) => regions::region_proposal(cluster, None, RegionStep::StartRollout(boxed_start)).into(),
             None => Proposal::StartRollout(boxed_start),
         };
         let dry_run = api.change_context(write.step_origin()).check(view, &prepared, &proposal, safeguards).await?;
@@ -99,8 +99,6 @@ pub(super) fn created_response(api: &Api, outcome: Outcome) -> Result<Response, 
 
 /// Responds with the preview of a rollout that a dry run has started.
 pub(super) async fn preview_response(dry_run: DryRun) -> Result<Response, Problem> {
-    let Outcome::Rollout(record) = dry_run.outcome else {
-        return Err(outcome_error(dry_run.outcome));
-    };
+    let record: Arc<RolloutRecord> = dry_run.outcome.into_result()?;
     Ok(Json(preview::of(&dry_run.view.fleet, &record, dry_run.affected).await).into_response())
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use ampora_base::access::secrets;
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateToken, DeleteToken, Proposal};
+use ampora_raft::proposal::{CreateToken, DeleteToken};
 use ampora_raft::records::Token;
 use ampora_raft::time::DeadlineTime;
 use ampora_rest::paging::PageQuery;
@@ -22,7 +21,6 @@ use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, Route};
 
 /// Maximum token lifetime: ten years.
@@ -71,11 +69,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         expires_wall_ms: expiry.wall_ms,
         created_by: None,
     };
-    let proposal = Proposal::CreateToken(CreateToken { token });
-    let committed = write.propose(&api, proposal).await?;
-    let Outcome::Token(created) = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
-    };
+    let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
     // A replayed request returns the original token, whose secret is not stored.
     if created.id == id {
@@ -89,11 +83,8 @@ async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteToken(DeleteToken { id: id.into() });
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
-    }
+    let proposal = DeleteToken { id: id.into() };
+    write.propose(&api, proposal).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
