@@ -213,7 +213,7 @@ pub(super) mod tests {
             peer_address: None,
             role: NodeRole::Voter,
             sessions: 3,
-            version: format!("0.{id}.0").into(),
+            version: format!("1.{id}.0").into(),
         });
         Cluster {
             applied_index: 9,
