@@ -61,7 +61,7 @@ fix: web-tools
 # Removes the build output of this repository's crates, and keeps that of dependencies.
 clean:
 	cargo clean --workspace
-	cargo clean --workspace --profile dist
+	cargo clean --workspace --release
 	CARGO_TARGET_DIR=$(TARGET)/sim cargo clean --workspace --profile sim
 	rm -rf $(TARGET)/tmp
 
@@ -166,12 +166,13 @@ hotpath-accept:
 setup-%:
 	@.ci/setup $*
 
+# A demo needs neither debug information nor jemalloc, and nobody edits it.
 try: setup-build
-	cargo run --locked -- demo
+	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo run --locked --no-default-features -- demo
 
 dist: setup-dist
 	deploy/package/compile.sh
-	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
+	deploy/package/build.sh $(TARGET)/release/ampora $(TARGET)/packages
 
 # Tests the Helm chart, the alerts, the packages and the setup of a bare machine. Takes a few minutes and needs root on Debian.
 test-deploy: setup-deploy

@@ -19,6 +19,7 @@ use clap::FromArgMatches;
 /// Replaces the glibc allocator, which retains the pages of large messages after they are freed.
 ///
 /// With glibc, each agent that has ever sent a message of 256 KiB costs 200 kB.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 
 within_percent=3
 kept=benches/hotpath.txt
-program="${CARGO_TARGET_DIR:-target}/dist/hotpath"
+program="${CARGO_TARGET_DIR:-target}/release/hotpath"
 
 if ! command -v valgrind > /dev/null; then
 	echo "valgrind is missing; it is installed now, which needs the rights of root" >&2
@@ -15,7 +15,7 @@ if ! command -v valgrind > /dev/null; then
 fi
 
 # Measure the same build profile that is released.
-cargo build --locked --quiet --profile dist -p ampora-hotpath
+cargo build --locked --quiet --release -p ampora-hotpath
 
 instructions() {
 	valgrind --tool=callgrind --callgrind-out-file=/dev/null "$program" "$1" "$2" 2>&1 |
