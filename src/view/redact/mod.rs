@@ -179,10 +179,29 @@ pub fn selector(original: &Arc<str>) -> Arc<str> {
 /// An object under a sensitive key is replaced as a whole only within `attributes` and `metadata`. Elsewhere in health
 /// trees and component lists, keys are component names, and some of them look sensitive, such as `googlesecretmanager`.
 pub fn json(value: &mut Value) {
-    redact_json_value(value, false);
+    redact_json_value(value, Keys::Fields);
 }
 
-fn redact_json_value(value: &mut Value, in_attributes: bool) {
+/// What the keys of a JSON object are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    Fields,
+    /// Names that the agent chose. A component may have the name of a field, such as `attributes`.
+    ComponentNames,
+    Attributes,
+}
+
+impl Keys {
+    fn below(self, key: &str) -> Self {
+        match (self, key) {
+            (Self::Attributes, _) | (Self::Fields, "attributes" | "metadata") => Self::Attributes,
+            (Self::Fields, "components") => Self::ComponentNames,
+            (Self::Fields | Self::ComponentNames, _) => Self::Fields,
+        }
+    }
+}
+
+fn redact_json_value(value: &mut Value, keys: Keys) {
     match value {
         Value::String(string) => {
             if let Cow::Owned(redacted) = text(string) {
@@ -196,16 +215,16 @@ fn redact_json_value(value: &mut Value, in_attributes: bool) {
                 if std::mem::replace(&mut follows_flag, is_secret_flag) {
                     *item = REPLACEMENT.into();
                 } else {
-                    redact_json_value(item, in_attributes);
+                    redact_json_value(item, keys);
                 }
             }
         }
-        Value::Object(fields) => redact_json_object(fields, in_attributes),
+        Value::Object(fields) => redact_json_object(fields, keys),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn redact_json_object(fields: &mut Map<String, Value>, in_attributes: bool) {
+fn redact_json_object(fields: &mut Map<String, Value>, keys: Keys) {
     let mut renamed = Vec::new();
     for (name, value) in fields.iter_mut() {
         if let Cow::Owned(redacted) = text(name) {
@@ -214,7 +233,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, in_attributes: bool) {
         let is_secret = classify::holds_secret(name);
         let is_replaceable = match value {
             Value::String(string) => !classify::is_harmless(string),
-            Value::Array(_) | Value::Object(_) | Value::Number(_) => in_attributes,
+            Value::Array(_) | Value::Object(_) | Value::Number(_) => keys == Keys::Attributes,
             Value::Null | Value::Bool(_) => false,
         };
         if let Value::Array(items) = value
@@ -225,7 +244,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, in_attributes: bool) {
         } else if is_secret && is_replaceable {
             *value = REPLACEMENT.into();
         } else {
-            redact_json_value(value, in_attributes || matches!(name.as_str(), "attributes" | "metadata"));
+            redact_json_value(value, keys.below(name));
         }
     }
     for (name, redacted) in renamed {

@@ -117,6 +117,14 @@ fn json_under_a_sensitive_component_name_is_only_searched_for_patterns() {
 }
 
 #[test]
+fn a_component_named_attributes_keeps_its_children_and_hides_its_own_attributes() {
+    let tree = |token: Value| json!({"components": {"attributes": {"attributes": {"token": token}, "components": {"token": {"healthy": true}}}}});
+    let mut value = tree(json!({"a": "S3CRETx9"}));
+    json(&mut value);
+    assert_eq!(value, tree(json!(REPLACEMENT)));
+}
+
+#[test]
 fn bytes_that_are_not_text_do_not_panic() {
     let redacted = body(b"\xff\xfepassword: abc\n");
     assert!(!redacted.contains("abc"), "{redacted}");
