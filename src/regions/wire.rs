@@ -5,7 +5,6 @@ use ampora_rest::between_regions::{Contact, WireRoster};
 use ampora_rest::regions::Grant as GrantName;
 use hex::FromHex;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::CallError;
 
@@ -52,18 +51,6 @@ pub fn parse_contact(contact: &Contact, lineage: u128) -> Result<(Grant, Roster)
     let roster =
         parse_roster(&contact.roster).filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
     Ok((grant, roster.ok_or_else(|| CallError::invalid("it lacks the keys and addresses of this region"))?))
-}
-
-/// A rollout for another region.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ExportedRollout<T> {
-    /// The body of `POST /rollouts`.
-    pub rollout: T,
-    /// The hash of the version.
-    pub hash: String,
-    /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start
-    /// the rollout.
-    pub files: Option<String>,
 }
 
 /// Parses the answer of a region.

@@ -9,7 +9,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::changes::ChangeQuery;
 use crate::regions::{Grant, RegionSummary};
+use crate::rollout_plans::NewRollout;
+use crate::rollouts::Rollout;
 
 endpoints! {
     /// Accept an invitation, with the key that is derived from its token
@@ -19,7 +22,7 @@ endpoints! {
     /// Revoke the caller's own invitation
     GIVE_UP_INVITATION = DELETE "/region/v1/contact";
     /// Start a rollout, or store the version that it needs
-    IMPORT_ROLLOUT = POST "/region/v1/rollouts";
+    IMPORT_ROLLOUT = POST "/region/v1/rollouts" query(ChangeQuery) body(ExportedRollout) -> Rollout;
 }
 
 /// The header with the name of the calling cluster. That cluster's invitation must list the connection's key.
@@ -60,4 +63,15 @@ pub struct Contact {
     pub version: String,
     /// The main numbers of the responding cluster.
     pub summary: RegionSummary,
+}
+
+/// A rollout for another region.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ExportedRollout {
+    pub rollout: NewRollout,
+    /// The hash of the version.
+    pub hash: String,
+    /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start
+    /// the rollout.
+    pub files: Option<String>,
 }

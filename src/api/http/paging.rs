@@ -13,71 +13,28 @@ use crate::http::problem::{Code, Problem};
 
 /// The version of the token format.
 const VERSION: u8 = 1;
-/// The number of bytes in a token apart from the key: the version, list kind, filter hash and checksum.
-const OVERHEAD_BYTES: usize = 1 + 1 + FILTER_HASH_BYTES + CHECKSUM_BYTES;
+/// The number of bytes in a token apart from the key: the version, filter hash and checksum.
+const OVERHEAD_BYTES: usize = 1 + FILTER_HASH_BYTES + CHECKSUM_BYTES;
 const FILTER_HASH_BYTES: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum token length. The longest key is a 63-byte name, or an ID and a UID.
 const TOKEN_CHARS_MAX: usize = 256;
 
-/// The list that a token belongs to. The numbers are encoded in tokens and must not be reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub enum ListKind {
-    /// `GET /agents`.
-    Agents = 1,
-    /// `GET /configurations`.
-    Configurations = 2,
-    /// `GET /groups`.
-    Groups = 3,
-    /// `GET /dispatches`.
-    Dispatches = 4,
-    /// Deliveries of one dispatch.
-    Deliveries = 5,
-    /// Versions of one configuration.
-    Versions = 6,
-    /// `GET /audit`.
-    Audit = 10,
-    /// `GET /audit/verify`.
-    AuditVerify = 11,
-    /// `GET /groups/{name}/preview`.
-    Preview = 16,
-    /// `GET /tokens`.
-    Tokens = 7,
-    /// `GET /enrollment-tokens`.
-    EnrollmentTokens = 8,
-    /// `GET /cluster/sessions`.
-    Sessions = 9,
-    /// `GET /cluster/join-tokens`.
-    JoinTokens = 17,
-    /// `GET /agents/{uid}/history`.
-    History = 12,
-    /// `GET /agents?at=TIME`.
-    PastAgents = 13,
-    /// `GET /rollouts`.
-    Rollouts = 20,
-    /// `GET /activity`.
-    Activity = 21,
-    /// Any list with `region`.
-    Regions = 30,
-}
-
-/// A request for a page: the list, a hash of its filters, and the page size.
+/// A request for a page: a hash of the list and its filters, and the page size.
 #[derive(Clone, Copy, Debug)]
 pub struct PageRequest {
-    list: ListKind,
     filter_hash: [u8; FILTER_HASH_BYTES],
     /// The maximum number of items.
     pub limit: usize,
 }
 
 impl PageRequest {
-    /// Validates `limit` and hashes the filters to which tokens are bound.
+    /// Validates `limit` and hashes what tokens are bound to: the path of the list, and the filters.
     ///
     /// # Errors
     ///
     /// Returns 400 if `limit` is not a number from 1 to 1000.
-    pub fn new(list: ListKind, limit: Option<&str>, filters: &[Option<&str>]) -> Result<PageRequest, Problem> {
+    pub fn new(list: &str, limit: Option<&str>, filters: &[Option<&str>]) -> Result<PageRequest, Problem> {
         let limit = match limit {
             None => LIMIT_DEFAULT,
             Some(text) => {
@@ -91,7 +48,7 @@ impl PageRequest {
             }
         };
         let mut hasher = Sha256::new();
-        for filter in filters {
+        for filter in [Some(list)].iter().chain(filters) {
             match filter {
                 None => hasher.update([0]),
                 Some(text) => {
@@ -101,14 +58,14 @@ impl PageRequest {
                 }
             }
         }
-        Ok(PageRequest { list, filter_hash: digest_prefix(&hasher.finalize()), limit })
+        Ok(PageRequest { filter_hash: digest_prefix(&hasher.finalize()), limit })
     }
 
     /// Encodes a token that continues after `key`.
     #[must_use]
     pub fn token(&self, key: &[u8]) -> String {
         let mut bytes = Vec::with_capacity(OVERHEAD_BYTES + key.len());
-        bytes.extend([VERSION, self.list as u8]);
+        bytes.push(VERSION);
         bytes.extend(self.filter_hash);
         bytes.extend(key);
         let checksum: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(&bytes));
@@ -138,10 +95,10 @@ impl PageRequest {
         if checksum != expected || body[0] != VERSION {
             return Err(invalid("the token is malformed"));
         }
-        if body[1] != self.list as u8 || body[2..2 + FILTER_HASH_BYTES] != self.filter_hash {
+        if body[1..=FILTER_HASH_BYTES] != self.filter_hash {
             return Err(invalid("the token was issued for another list or other filters"));
         }
-        Ok(Some(body[2 + FILTER_HASH_BYTES..].to_vec()))
+        Ok(Some(body[1 + FILTER_HASH_BYTES..].to_vec()))
     }
 
     /// Like [`Self::after`], for a list whose keys are texts.
@@ -193,28 +150,28 @@ mod tests {
 
     use super::*;
 
-    fn page(list: ListKind, filters: &[Option<&str>]) -> PageRequest {
+    fn page(list: &str, filters: &[Option<&str>]) -> PageRequest {
         PageRequest::new(list, None, filters).unwrap()
     }
 
     #[test]
     fn limits_out_of_range_are_refused() {
         for invalid_limit in ["0", "1001", "-1", "ten", "", "99999999999999999999"] {
-            let problem = PageRequest::new(ListKind::Agents, Some(invalid_limit), &[]).unwrap_err();
+            let problem = PageRequest::new("/agents", Some(invalid_limit), &[]).unwrap_err();
             assert_eq!(problem.code(), Code::InvalidParameter, "{invalid_limit}");
         }
-        assert_eq!(PageRequest::new(ListKind::Agents, Some("1000"), &[]).unwrap().limit, 1000);
-        assert_eq!(page(ListKind::Agents, &[]).limit, LIMIT_DEFAULT);
+        assert_eq!(PageRequest::new("/agents", Some("1000"), &[]).unwrap().limit, 1000);
+        assert_eq!(page("/agents", &[]).limit, LIMIT_DEFAULT);
     }
 
     #[test]
     fn a_token_issued_for_another_list_or_filter_is_refused() {
-        let token = page(ListKind::Agents, &[Some("a"), None]).token(b"key");
-        assert_eq!(page(ListKind::Agents, &[Some("a"), None]).after(Some(&token)).unwrap().unwrap(), b"key");
+        let token = page("/agents", &[Some("a"), None]).token(b"key");
+        assert_eq!(page("/agents", &[Some("a"), None]).after(Some(&token)).unwrap().unwrap(), b"key");
         for other in [
-            page(ListKind::Groups, &[Some("a"), None]),
-            page(ListKind::Agents, &[None, Some("a")]),
-            page(ListKind::Agents, &[Some("b"), None]),
+            page("/groups", &[Some("a"), None]),
+            page("/agents", &[None, Some("a")]),
+            page("/agents", &[Some("b"), None]),
         ] {
             assert_eq!(other.after(Some(&token)).unwrap_err().code(), Code::ContinueInvalid);
         }
@@ -226,7 +183,7 @@ mod tests {
             key in proptest::collection::vec(any::<u8>(), 0..80),
             at in any::<prop::sample::Index>(),
         ) {
-            let page = page(ListKind::Deliveries, &[Some("7")]);
+            let page = page("/deliveries", &[Some("7")]);
             let token = page.token(&key);
             prop_assert_eq!(page.after(Some(&token)).unwrap().unwrap(), key);
             let mut mangled = token.into_bytes();

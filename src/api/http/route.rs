@@ -25,7 +25,6 @@ pub(crate) struct Route {
     pub(crate) handler: MethodRouter<Api>,
     /// Without a value, other clusters may not call the route, and it rejects the parameter `region`.
     pub(crate) across_regions: Option<AcrossRegions>,
-    pub(crate) tag: &'static str,
     /// The long description.
     pub(crate) text: &'static str,
     pub(crate) headers: Vec<&'static str>,
@@ -88,13 +87,11 @@ impl Route {
         let method =
             MethodFilter::try_from(endpoint.signature.method.clone()).expect("endpoints have standard methods");
         let endpoint = endpoint.signature;
-        let tag = endpoint.path.strip_prefix("/api/v1/").unwrap_or("health");
         Route {
             endpoint,
             access,
             handler: on(method, handler),
             across_regions: None,
-            tag: tag.split('/').next().unwrap_or(tag),
             text: "",
             headers: Vec::new(),
             examples: BTreeMap::new(),
@@ -128,12 +125,6 @@ impl Route {
     /// Adds the errors that submitting a proposal can cause.
     pub(crate) fn with_proposal_errors(self) -> Route {
         self.errors(&[Code::NodeStopping, Code::NotLeader, Code::OutcomeUnknown, Code::Overloaded, Code::Unavailable])
-    }
-
-    /// Overrides the tag under which the operation is listed.
-    pub(crate) fn tag(mut self, tag: &'static str) -> Route {
-        self.tag = tag;
-        self
     }
 
     /// Sets the long description.

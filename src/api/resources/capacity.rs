@@ -93,7 +93,6 @@ const RESOURCES: &[Resource] = &[
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(SHOW_CAPACITY, VIEWER, show)
-            .tag("cluster")
             .description("Asks every member and waits at most four seconds. Also works without a leader.")
             .returns(200, "The usage of each resource")
             .errors(&[Code::Unavailable]),

@@ -26,8 +26,9 @@ use crate::Api;
 use crate::http::auth::generate_secret;
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, OPERATOR, Route};
 use crate::resources::tokens::{TokenExpiry, validate_token_name};
 
@@ -37,7 +38,14 @@ type Labels = Vec<(Arc<str>, Arc<str>)>;
 /// Maximum lifetime of a token created with the role operator: 24 hours. Longer lifetimes need the role admin.
 const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "enrollment-tokens",
+    text: "Credentials for agents.",
+    routes: &[routes],
+    parameters: &[PathParameter::TOKEN_ID],
+};
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_ENROLLMENT_TOKENS, ADMIN, list).returns(200, "A page of results"),
         Route::write(CREATE_ENROLLMENT_TOKEN, OPERATOR, create)
@@ -58,7 +66,7 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<EnrollmentTokenList>, Problem> {
-    let page = PageRequest::new(ListKind::EnrollmentTokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(LIST_ENROLLMENT_TOKENS.signature.path, query.limit.as_deref(), &[])?;
     let after = page.after_id(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();

@@ -22,29 +22,22 @@ pub(crate) mod session;
 pub(crate) mod summary;
 pub(crate) mod tokens;
 
-use crate::http::route::Route;
+use crate::http::resource::Resource;
 
-/// Returns the routes of all resources.
-pub(crate) fn routes() -> Vec<Route> {
-    let resources = [
-        activity::routes(),
-        agents::routes(),
-        apply::routes(),
-        audit::routes(),
-        capacity::routes(),
-        cluster::routes(),
-        configurations::routes(),
-        dispatches::routes(),
-        enrollment_tokens::routes(),
-        events::routes(),
-        groups::routes(),
-        onboarding::routes(),
-        probes::routes(),
-        regions::routes(),
-        rollouts::routes(),
-        session::routes(),
-        summary::routes(),
-        tokens::routes(),
-    ];
-    resources.into_iter().flatten().collect()
-}
+/// All resources, in the order of the OpenAPI document.
+pub(crate) const ALL: &[Resource] = &[
+    agents::RESOURCE,
+    configurations::RESOURCE,
+    groups::RESOURCE,
+    rollouts::RESOURCE,
+    dispatches::RESOURCE,
+    cluster::RESOURCE,
+    regions::RESOURCE,
+    activity::RESOURCE,
+    audit::RESOURCE,
+    tokens::RESOURCE,
+    enrollment_tokens::RESOURCE,
+    onboarding::RESOURCE,
+    session::RESOURCE,
+    probes::RESOURCE,
+];

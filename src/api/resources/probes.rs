@@ -12,13 +12,17 @@ use crate::Api;
 use crate::http::auth::{self, Access};
 use crate::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::Resource;
 use crate::http::route::Route;
 use crate::resources::backup_age::BackupAge;
 
 /// Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource =
+    Resource { tag: "health", text: "Health probes and metrics.", routes: &[routes], parameters: &[] };
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIVE, Access::Open, live).returns(200, "The process is responsive"),
         Route::new(READY, Access::Open, ready)

@@ -24,12 +24,18 @@ use crate::http::auth::{self, Access, Caller};
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::{self, RequestPermit};
+use crate::http::resource::Resource;
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::{self, regions};
 
-/// Returns all routes of the admin listener.
-pub(crate) fn routes() -> Vec<Route> {
-    [resources::routes(), openapi::routes()].into_iter().flatten().collect()
+/// Returns all resources of the admin listener.
+fn all_resources() -> impl Iterator<Item = &'static Resource> {
+    resources::ALL.iter().chain([&openapi::RESOURCE])
+}
+
+/// Returns the routes of all resources.
+fn routes() -> Vec<Route> {
+    all_resources().flat_map(Resource::all_routes).collect()
 }
 
 /// Returns the routes for probes and metrics, which can also be served on the separate address `metrics.listen`.

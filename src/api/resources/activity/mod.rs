@@ -16,10 +16,10 @@ use axum::Json;
 use axum::extract::State;
 
 use crate::Api;
-use crate::http::extract::parse_time_parameter;
-use crate::http::extract::{QueryParams, ReadRequest};
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::extract::{QueryParams, ReadRequest, parse_time_parameter};
+use crate::http::paging::PageRequest;
 use crate::http::problem::Problem;
+use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
 use crate::resources::audit::{self, ScanStep};
 
@@ -40,7 +40,10 @@ const EVENT_ACTIONS: [(&str, &str); 8] = [
     ("rollout.succeeded", "rollout.succeeded"),
 ];
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource =
+    Resource { tag: "activity", text: "Operator changes and fleet events.", routes: &[routes], parameters: &[] };
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_ACTIVITY, VIEWER, list)
             .description(
@@ -62,7 +65,7 @@ async fn list(
     let since = query.since.as_deref();
     let since_ms = since.map(|text| parse_time_parameter(text, "/query/since")).transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
-    let page = PageRequest::new(ListKind::Activity, query.limit.as_deref(), &filters)?;
+    let page = PageRequest::new(LIST_ACTIVITY.signature.path, query.limit.as_deref(), &filters)?;
     let after = page.after(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let is_admin = reader.caller.role == Role::Admin;

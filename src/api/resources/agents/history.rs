@@ -4,7 +4,7 @@ use ampora_base::tasks::heavy;
 use ampora_base::timestamp::rfc3339;
 use ampora_history::reader::HistoryError;
 use ampora_raft::ids::InstanceUid;
-use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery};
+use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
 use ampora_view::redact;
@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 
 use super::parse_uid;
 use crate::Api;
-use crate::http::extract::parse_time_parameter;
-use crate::http::extract::{PathParams, QueryParams};
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::extract::{PathParams, QueryParams, parse_time_parameter};
+use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
@@ -45,7 +44,7 @@ pub(super) async fn history(
 ) -> Result<Json<HistoryList>, Problem> {
     let agent = parse_uid(&uid)?;
     let page = PageRequest::new(
-        ListKind::History,
+        LIST_AGENT_HISTORY.signature.path,
         query.limit.as_deref(),
         &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
     )?;

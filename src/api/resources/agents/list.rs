@@ -10,7 +10,7 @@ use ampora_live::row::agent_row;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Key, Selector};
-use ampora_rest::agents::{AgentItem, AgentList, AgentListQuery, AgentPage, AgentState};
+use ampora_rest::agents::{AgentItem, AgentList, AgentListQuery, AgentPage, AgentState, LIST_AGENTS};
 use axum::extract::State;
 use axum::{Extension, Json};
 
@@ -20,10 +20,8 @@ use super::response::{AgentPresenter, redacted_for};
 use super::{authorize_selector, past};
 use crate::Api;
 use crate::http::backend::View;
-use crate::http::extract::invalid_parameter;
-use crate::http::extract::{QueryParams, ReadRequest};
-use crate::http::paging::PageKeys;
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::extract::{QueryParams, ReadRequest, invalid_parameter};
+use crate::http::paging::{PageKeys, PageRequest, take};
 use crate::http::problem::Problem;
 
 /// The maximum number of label keys in the query parameter `labels`.
@@ -149,7 +147,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
     }
     let labels = split_list(query.labels.as_deref(), "labels", LABELS_MAX)?;
     let page = PageRequest::new(
-        ListKind::Agents,
+        LIST_AGENTS.signature.path,
         query.limit.as_deref(),
         &criteria_parameters(query).map(|(value, _)| value),
     )?;

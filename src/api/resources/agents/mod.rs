@@ -45,9 +45,22 @@ use crate::http::backend::{ReportedBodyRef, ReportedKind, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "agents",
+    text: "Agents, their reports and their configuration state.",
+    routes: &[routes, super::summary::routes, super::events::routes],
+    parameters: &[PathParameter {
+        place: "{uid}",
+        text: "The instance uid of an agent.",
+        example: "018f6b1c-7a5d-7c3e-9b2a-4d5e6f708192",
+        schema: || json!({"type": "string", "format": "uuid"}),
+    }],
+};
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_AGENTS, VIEWER, list::list)
             .across_regions(AcrossRegions::List)

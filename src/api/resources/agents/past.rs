@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ampora_base::tasks::heavy;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::InstanceUid;
-use ampora_rest::agents::{AgentListQuery, AgentState, PastAgent, PastAgentList};
+use ampora_rest::agents::{AgentListQuery, AgentState, LIST_AGENTS, PastAgent, PastAgentList};
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item};
 use ampora_view::redact;
@@ -15,7 +15,7 @@ use super::history::history_error;
 use super::list::criteria_parameters;
 use crate::Api;
 use crate::http::extract::parse_time_parameter;
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
@@ -72,7 +72,7 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
             return Err(Problem::at(Code::HistoryUnsupported, pointer, text));
         }
     }
-    let page = PageRequest::new(ListKind::PastAgents, query.limit.as_deref(), &[Some(at)])?;
+    let page = PageRequest::new(LIST_AGENTS.signature.path, query.limit.as_deref(), &[Some(at)])?;
     let after = page.after(query.r#continue.as_deref())?;
     let parse_uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
     let after = after.map(parse_uid).transpose()?;

@@ -28,7 +28,6 @@ const BODY_LIMIT_FACTOR: usize = 4;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::write(APPLY, OPERATOR, apply)
-            .tag("configurations")
             .description(
                 "Checks everything before it changes anything. `max_affected` limits all changes \
              together. The changes are separate log entries: if the request is interrupted, it \

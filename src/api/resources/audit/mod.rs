@@ -15,10 +15,10 @@ use axum::extract::State;
 pub(crate) use self::record::parse_state;
 use crate::Api;
 use crate::http::backend::View;
-use crate::http::extract::QueryParams;
-use crate::http::extract::parse_time_parameter;
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::extract::{QueryParams, parse_time_parameter};
+use crate::http::paging::PageRequest;
 use crate::http::problem::Problem;
+use crate::http::resource::Resource;
 use crate::http::route::{ADMIN, Route};
 
 /// Number of records per read from the store. Each read blocks a thread for a few milliseconds.
@@ -27,7 +27,10 @@ const RECORDS_PER_READ: u64 = 256;
 /// Maximum number of records scanned per page. The next page continues the scan.
 const SCANNED_MAX: u64 = 10_000;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource =
+    Resource { tag: "audit", text: "The hash-chained record of changes.", routes: &[routes], parameters: &[] };
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_AUDIT, ADMIN, list)
             .description(
@@ -97,7 +100,8 @@ pub(crate) struct AuditRow {
 async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery>) -> Result<Json<AuditList>, Problem> {
     let filter = AuditFilter::parse(&query)?;
     let filters = [&query.actor, &query.action, &query.target, &query.since, &query.until];
-    let page = PageRequest::new(ListKind::Audit, query.limit.as_deref(), &filters.map(|filter| filter.as_deref()))?;
+    let page =
+        PageRequest::new(LIST_AUDIT.signature.path, query.limit.as_deref(), &filters.map(|filter| filter.as_deref()))?;
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();

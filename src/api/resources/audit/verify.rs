@@ -1,14 +1,14 @@
 //! `GET /audit/verify`: checks that each audit record matches its hash and links to the previous record, from the
 //! oldest retained record to the newest.
 
-use ampora_rest::audit::{AuditVerification, VerifyQuery};
+use ampora_rest::audit::{AuditVerification, VERIFY_AUDIT, VerifyQuery};
 use axum::Json;
 use axum::extract::State;
 
 use super::{AuditRow, RECORDS_PER_READ, decode_seq, read_rows};
 use crate::Api;
 use crate::http::extract::QueryParams;
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::paging::PageRequest;
 use crate::http::problem::Problem;
 
 /// Maximum number of records checked per request.
@@ -35,7 +35,7 @@ pub(super) async fn verify(
     State(api): State<Api>,
     QueryParams(query): QueryParams<VerifyQuery>,
 ) -> Result<Json<AuditVerification>, Problem> {
-    let page = PageRequest::new(ListKind::AuditVerify, None, &[])?;
+    let page = PageRequest::new(VERIFY_AUDIT.signature.path, None, &[])?;
     let resume_at = match page.after(query.r#continue.as_deref())? {
         None => 0,
         Some(key) => decode_seq(&page, key)?,

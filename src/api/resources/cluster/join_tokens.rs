@@ -12,7 +12,7 @@ use http::StatusCode;
 use crate::Api;
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route};
 
@@ -32,7 +32,7 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<JoinTokenList>, Problem> {
-    let page = PageRequest::new(ListKind::JoinTokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(LIST_JOIN_TOKENS.signature.path, query.limit.as_deref(), &[])?;
     let after = page.after_id(query.r#continue.as_deref())?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.join_tokens();

@@ -30,14 +30,15 @@ use crate::Api;
 use crate::http::backend::{Progress, RaftStatus, View};
 use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{Route, VIEWER};
 use crate::resources::agents::AgentPresenter;
 
-pub(super) fn routes() -> Vec<Route> {
-    let status = Route::new(SHOW_CLUSTER, VIEWER, show)
-        .description("Also works without a leader.")
-        .returns(200, "The responding node's view of the cluster");
-    let parts = [
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "cluster",
+    text: "Membership, leadership and snapshots.",
+    routes: &[
+        routes,
         join::routes,
         join_tokens::routes,
         leader::routes,
@@ -45,8 +46,21 @@ pub(super) fn routes() -> Vec<Route> {
         members::routes,
         sessions::routes,
         snapshots::routes,
-    ];
-    parts.into_iter().flat_map(|routes| routes()).chain([status]).collect()
+        super::capacity::routes,
+    ],
+    parameters: &[
+        PathParameter::TOKEN_ID,
+        PathParameter::number("members/{id}", "The ID of a node.", "1"),
+        PathParameter::opaque("snapshots/{id}", "The id of a snapshot.", "61837aca579a60801368d3910a08c60e"),
+    ],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::new(SHOW_CLUSTER, VIEWER, show)
+            .description("Also works without a leader.")
+            .returns(200, "The responding node's view of the cluster"),
+    ]
 }
 
 async fn show(State(api): State<Api>, QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Result<Json<Cluster>, Problem> {

@@ -14,7 +14,7 @@ use axum::extract::State;
 
 use crate::Api;
 use crate::http::extract::QueryParams;
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{Route, VIEWER};
 
@@ -30,7 +30,7 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<SessionQuery>,
 ) -> Result<Json<AgentSessionList>, Problem> {
-    let page = PageRequest::new(ListKind::Sessions, query.limit.as_deref(), &[query.node.as_deref()])?;
+    let page = PageRequest::new(LIST_SESSIONS.signature.path, query.limit.as_deref(), &[query.node.as_deref()])?;
     let node = query.node.as_deref().map(parse_node_id).transpose()?;
     let mut after = match page.after(query.r#continue.as_deref())? {
         None => None,

@@ -27,7 +27,8 @@ use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
 use ampora_raft::records::{Configuration, Rendering, Role, Version};
 use ampora_rest::configurations::{
-    ConfigurationList, ConfigurationListQuery, ConfigurationUser, UploadQuery, VersionQuery, VersionWithFiles,
+    ConfigurationList, ConfigurationListQuery, ConfigurationUser, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, UploadQuery,
+    VersionQuery, VersionWithFiles,
 };
 use ampora_rest::paging::PageQuery;
 use axum::Json;
@@ -39,10 +40,10 @@ use serde::Serialize;
 pub(crate) use self::delete::delete_configuration;
 pub(crate) use self::response::configuration_summary;
 use self::response::{configuration_body, created_version, version_body, with_files};
-pub(super) use self::routes::routes;
+pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::paging::{ListKind, PageRequest, name_contains, take};
+use crate::http::paging::{PageRequest, name_contains, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 use crate::http::{auth, precondition};
@@ -53,7 +54,7 @@ async fn list(
     QueryParams(query): QueryParams<ConfigurationListQuery>,
 ) -> Result<Json<ConfigurationList>, Problem> {
     let text = query.text.as_deref();
-    let page = PageRequest::new(ListKind::Configurations, query.limit.as_deref(), &[text])?;
+    let page = PageRequest::new(LIST_CONFIGURATIONS.signature.path, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
@@ -95,7 +96,7 @@ async fn show(
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
     let configuration = find_configuration(&view.fleet, &name)?;
-    let page = PageRequest::new(ListKind::Versions, query.limit.as_deref(), &[Some(&name)])?;
+    let page = PageRequest::new(SHOW_CONFIGURATION.signature.path, query.limit.as_deref(), &[Some(&name)])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => u32::MAX,
         Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.invalid_token())?),

@@ -9,12 +9,28 @@ use serde_json::json;
 
 use super::{create, delete, diff, draft, list, show, version};
 use crate::http::problem::Code;
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
 
 const ETAG_DESCRIPTION: &str = "The number of the newest version, for use in `If-Match`.";
 const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
-pub(in crate::resources) fn routes() -> Vec<Route> {
+pub(in crate::resources) const RESOURCE: Resource = Resource {
+    tag: "configurations",
+    text: "Named containers of immutable versions.",
+    routes: &[routes, crate::resources::apply::routes],
+    parameters: &[
+        PathParameter::NAME,
+        PathParameter {
+            place: "{version}",
+            text: "A version number, starting at 1, or `newest`.",
+            example: "newest",
+            schema: || json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),
+        },
+    ],
+};
+
+fn routes() -> Vec<Route> {
     let mut routes = check_and_delete_routes();
     routes.extend([
         Route::new(LIST_CONFIGURATIONS, VIEWER, list).returns(200, "A page of results"),

@@ -34,11 +34,19 @@ use self::recipients::Recipients;
 use self::response::{describe_dispatch, summarize};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "dispatches",
+    text: "Instructions to agents and their deliveries.",
+    routes: &[routes],
+    parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
+};
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_DISPATCHES, VIEWER, list)
             .description("Deliveries are not included.")
@@ -198,7 +206,7 @@ async fn finish_if_unmatched(api: &Api, write: &WriteRequest, created: Arc<Dispa
 }
 
 fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
-    PageRequest::new(ListKind::Deliveries, None, &[Some(&dispatch.id.to_string())])
+    PageRequest::new(SHOW_DISPATCH.signature.path, None, &[Some(&dispatch.id.to_string())])
 }
 
 /// `GET /dispatches`, newest first, without deliveries.
@@ -206,7 +214,7 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<DispatchList>, Problem> {
-    let page = PageRequest::new(ListKind::Dispatches, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(LIST_DISPATCHES.signature.path, query.limit.as_deref(), &[])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
@@ -243,7 +251,7 @@ async fn show(
         .cloned()
         .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
     let limit = query.limit.as_deref();
-    let page = PageRequest::new(ListKind::Deliveries, limit, &[Some(&id.to_string())])?;
+    let page = PageRequest::new(SHOW_DISPATCH.signature.path, limit, &[Some(&id.to_string())])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))

@@ -23,8 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use self::publish::EventBus;
 use crate::Api;
 use crate::http::auth;
-use crate::http::extract::invalid_parameter;
-use crate::http::extract::{QueryParams, ReadRequest};
+use crate::http::extract::{QueryParams, ReadRequest, invalid_parameter};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::agents::filter::{parse_uids, query_filter, split_list};
@@ -48,7 +47,6 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(STREAM_EVENTS, VIEWER, subscribe)
             .across_regions(AcrossRegions::Events)
-            .tag("agents")
             .description(
                 "Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, \
                  and the last event of a batch has an `id`. After `resync` the client has to read its lists again. \

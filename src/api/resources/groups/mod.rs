@@ -21,18 +21,18 @@ use ampora_raft::outcome::{Rejection, StoredGroup};
 use ampora_raft::proposal::{DeleteGroup, Proposal};
 use ampora_raft::records::{Group, Pace, Role};
 use ampora_rest::changes::ChangeQuery;
-use ampora_rest::groups::{DeleteDryRun, GroupList, GroupListQuery, PutGroup};
+use ampora_rest::groups::{DeleteDryRun, GroupList, GroupListQuery, LIST_GROUPS, PutGroup};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use http::{StatusCode, header};
 
 pub(crate) use self::response::group_body;
-pub(super) use self::routes::routes;
+pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::paging::{ListKind, PageKeys, PageRequest, name_contains, take};
+use crate::http::paging::{PageKeys, PageRequest, name_contains, take};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 
@@ -43,7 +43,7 @@ async fn list(
     reader: ReadRequest,
 ) -> Result<(Extension<PageKeys>, Json<GroupList>), Problem> {
     let text = query.text.as_deref();
-    let page = PageRequest::new(ListKind::Groups, query.limit.as_deref(), &[text])?;
+    let page = PageRequest::new(LIST_GROUPS.signature.path, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))

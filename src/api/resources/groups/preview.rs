@@ -8,14 +8,14 @@ use ampora_changes::preview::FleetComparison;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{Assign, Origin, PutGroup};
 use ampora_raft::records::Pace;
-use ampora_rest::groups::{GroupPreview, PreviewQuery};
+use ampora_rest::groups::{GroupPreview, PREVIEW_GROUP, PreviewQuery};
 use axum::Json;
 use axum::extract::State;
 
 use super::warnings;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::resources::secret_guessing;
 
@@ -29,7 +29,7 @@ pub(super) async fn preview(
     let name = validate_name(&name, "/path/name")?;
     let priority = query.priority.map(|priority| priority.to_string());
     let page = PageRequest::new(
-        ListKind::Preview,
+        PREVIEW_GROUP.signature.path,
         query.limit.as_deref(),
         &[Some(&name), query.selector.as_deref(), priority.as_deref(), query.configuration.as_deref()],
     )?;

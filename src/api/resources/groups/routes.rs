@@ -7,11 +7,19 @@ use serde_json::json;
 
 use super::{delete, list, preview, put, rollback, show};
 use crate::http::problem::Code;
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
 const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
 
-pub(in crate::resources) fn routes() -> Vec<Route> {
+pub(in crate::resources) const RESOURCE: Resource = Resource {
+    tag: "groups",
+    text: "Sets of agents and their assigned versions.",
+    routes: &[routes],
+    parameters: &[PathParameter::NAME],
+};
+
+fn routes() -> Vec<Route> {
     let mut routes = vec![
         Route::new(LIST_GROUPS, VIEWER, list).across_regions(AcrossRegions::List).returns(200, "A page of results"),
         Route::new(SHOW_GROUP, VIEWER, show)

@@ -9,17 +9,31 @@ use ampora_base::timestamp::rfc3339;
 use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, OnboardingStep, SHOW_ONBOARDING};
 use axum::Json;
 use axum::extract::State;
+use serde_json::json;
 
 use crate::Api;
 use crate::http::browser::RequestedUrl;
 use crate::http::extract::{PathParams, QueryParams};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{Route, VIEWER};
 
 const LOOPBACK_NOTE: &str =
     "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "onboarding",
+    text: "Instructions for connecting agents.",
+    routes: &[routes],
+    parameters: &[PathParameter {
+        place: "{kind}",
+        text: "The kind of agent.",
+        example: "supervisor",
+        schema: || json!({"type": "string", "enum": AgentKind::ALL}),
+    }],
+};
+
+fn routes() -> Vec<Route> {
     vec![Route::new(SHOW_ONBOARDING, VIEWER, show).returns(200, "The instructions")]
 }
 

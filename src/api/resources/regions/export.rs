@@ -7,11 +7,12 @@ use ampora_changes::versions::{find_configuration, find_version, read_files};
 use ampora_proto::config::encode_files;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Grant;
-use ampora_regions::wire::{self, ExportedRollout};
-use ampora_rest::between_regions::{IMPORT_ROLLOUT, OPERATOR_HEADER};
+use ampora_regions::wire;
+use ampora_rest::between_regions::{ExportedRollout, IMPORT_ROLLOUT, OPERATOR_HEADER};
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::endpoint::{self, IDEMPOTENCY_KEY};
-use ampora_rest::groups::Assignment;
+use ampora_rest::rollout_plans::NewRollout;
+use ampora_rest::rollouts::SHOW_ROLLOUT;
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -93,22 +94,20 @@ pub(super) async fn send_rollout_command(
 pub(crate) async fn start_rollout(
     api: &Api,
     region: &str,
-    assignment: &Assignment,
+    mut rollout: NewRollout,
     query: ChangeQuery,
     write: &WriteRequest,
 ) -> Result<Response, Problem> {
     let remote = api.remote(region)?;
     remote.check_reachable().map_err(|error| remote.to_missing_region(api, &error))?;
-    let configuration = find_configuration(&api.backend.view().fleet, &assignment.name)?.clone();
-    let version = find_version(&configuration, assignment.version)?;
+    let configuration = find_configuration(&api.backend.view().fleet, &rollout.configuration.name)?.clone();
+    let version = find_version(&configuration, rollout.configuration.version)?;
     let number = version.number;
-    let mut rollout: Value = write.json()?;
-    rollout["configuration"] = json!({"name": assignment.name, "version": number});
-    rollout["max_affected"] = json!(query.max_affected);
+    (rollout.configuration.version, rollout.max_affected) = (Some(number), query.max_affected);
     let send = |files| {
-        let body = json!(ExportedRollout { rollout: &rollout, hash: version.hash.to_string(), files });
-        let request = IMPORT_ROLLOUT.call().raw_body("application/json", body.to_string().into()).request;
-        post_to_region(api, &remote, write, request.with("dry_run", Some(&query.is_dry_run().to_string())))
+        let body = ExportedRollout { rollout: rollout.clone(), hash: version.hash.to_string(), files };
+        let query = ChangeQuery { dry_run: Some(query.is_dry_run()), max_affected: None };
+        post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {
@@ -124,8 +123,8 @@ pub(crate) async fn start_rollout(
     let id = answer.get("id").and_then(|id| id.as_str()?.parse::<u64>().ok());
     Ok(match id {
         Some(id) => {
-            let location = [(header::LOCATION, format!("/api/v1/rollouts/{id}?region={region}"))];
-            (StatusCode::CREATED, location, Json(answer)).into_response()
+            let location = SHOW_ROLLOUT.at([&id.to_string()]).request.with("region", Some(region)).target();
+            (StatusCode::CREATED, [(header::LOCATION, location)], Json(answer)).into_response()
         }
         None => Json(answer).into_response(),
     })

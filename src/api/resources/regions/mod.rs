@@ -26,11 +26,14 @@ pub(crate) use self::spec::describe_parameter;
 pub(crate) use self::target::route_by_region;
 use crate::Api;
 use crate::http::problem::{Code, Problem};
-use crate::http::route::Route;
+use crate::http::resource::{PathParameter, Resource};
 
-pub(super) fn routes() -> Vec<Route> {
-    manage::routes().into_iter().chain(invitations::routes()).collect()
-}
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "regions",
+    text: "Other clusters, and their invitations.",
+    routes: &[manage::routes, invitations::routes],
+    parameters: &[PathParameter::NAME],
+};
 
 impl Api {
     /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.

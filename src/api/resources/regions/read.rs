@@ -21,7 +21,7 @@ use super::target::{LocalCall, Scope};
 use crate::Api;
 use crate::http::blocking::blocking;
 use crate::http::freshness::{CONSISTENT, STALE};
-use crate::http::paging::{ListKind, PageKeys, PageRequest};
+use crate::http::paging::{PageKeys, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::RequestPermit;
 
@@ -161,8 +161,7 @@ impl ClusterAnswers {
 pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let target = &scope.target;
     let filters = target.with("limit", None).with("continue", None).with("labels", None).with(CONSISTENT, None);
-    let page =
-        PageRequest::new(ListKind::Regions, target.get("limit"), &[Some(&scope.region), Some(&filters.target())])?;
+    let page = PageRequest::new(&target.path, target.get("limit"), &[Some(&scope.region), Some(&filters.target())])?;
     let mut cursor = match target.get("continue") {
         None => Cursor::default(),
         Some(token) => {

@@ -18,9 +18,8 @@ use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
 use ampora_raft::records::{Gate, GateAction, Gates};
-use ampora_regions::wire::ExportedRollout;
+use ampora_rest::between_regions::ExportedRollout;
 use ampora_rest::changes::ChangeQuery;
-use ampora_rest::rollout_plans::NewRollout;
 use ampora_view::redact;
 use axum::extract::State;
 use axum::response::Response;
@@ -45,7 +44,7 @@ pub(crate) async fn import(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let ExportedRollout::<NewRollout> { rollout, hash, files } = write.json()?;
+    let ExportedRollout { rollout, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     if query.max_affected.is_none() && !query.is_dry_run() {
         return Err(Problem::at(

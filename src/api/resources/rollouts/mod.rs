@@ -14,17 +14,17 @@ use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
 use ampora_raft::records::RolloutRecord;
-use ampora_rest::rollouts::{AdvanceQuery, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
+use ampora_rest::rollouts::{AdvanceQuery, LIST_ROLLOUTS, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
 use ampora_rollouts::phase;
 use axum::extract::State;
 use axum::{Extension, Json};
 
 pub(crate) use self::import::import;
 pub(crate) use self::response::rollout_body;
-pub(super) use self::routes::routes;
+pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{ListKind, PageKeys, PageRequest, take};
+use crate::http::paging::{PageKeys, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::resources::regions;
 
@@ -40,7 +40,7 @@ async fn list(
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
     let filters = [query.group.as_deref(), state_filter];
-    let page = PageRequest::new(ListKind::Rollouts, query.limit.as_deref(), &filters)?;
+    let page = PageRequest::new(LIST_ROLLOUTS.signature.path, query.limit.as_deref(), &filters)?;
     let before_id = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {

@@ -8,9 +8,17 @@ use serde_json::json;
 
 use super::{advance, cancel, list, pause, resume, rollback, show, start};
 use crate::http::problem::Code;
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
-pub(in crate::resources) fn routes() -> Vec<Route> {
+pub(in crate::resources) const RESOURCE: Resource = Resource {
+    tag: "rollouts",
+    text: "Changes of a group from one version to another.",
+    routes: &[routes],
+    parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
+};
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_ROLLOUTS, VIEWER, list)
             .across_regions(AcrossRegions::List)

@@ -35,8 +35,8 @@ pub(super) async fn start(
     let request: NewRollout = write.json()?;
     let query = query.with_max_affected(request.max_affected);
     let start = plan::to_proposal(&request, api.backend.now().wall_ms)?;
-    if let Some(region) = request.region.filter(|region| **region != *api.own_region()) {
-        return regions::start_rollout(&api, &region, &request.configuration, query, &write).await;
+    if let Some(region) = request.region.clone().filter(|region| **region != *api.own_region()) {
+        return regions::start_rollout(&api, &region, request, query, &write).await;
     }
     let safeguards = Safeguards { query, allow_missing: request.allow_missing };
     RolloutStarter { api: &api, write: &write, safeguards }.run(start).await

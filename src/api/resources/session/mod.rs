@@ -28,6 +28,7 @@ use crate::http::browser::{self, RequestedUrl};
 use crate::http::extract;
 use crate::http::extract::{ClientAddr, RequestId};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
 
 const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
@@ -37,7 +38,10 @@ const LINK_LIFETIME_MS: u64 = 60_000;
 const BODY_BYTES_MAX: usize = 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource =
+    Resource { tag: "session", text: "Browser sessions of the dashboard.", routes: &[routes], parameters: &[] };
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(SHOW_SESSION, VIEWER, show).returns(200, "The user"),
         Route::new(SIGN_IN, Access::Open, sign_in)

@@ -26,7 +26,6 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(SHOW_SUMMARY, VIEWER, show)
             .across_regions(AcrossRegions::Summary)
-            .tag("agents")
             .description("The cost does not depend on the number of agents. The call works without a leader.")
             .returns(200, "The summary"),
     ]

@@ -19,8 +19,9 @@ use crate::Api;
 use crate::http::auth::{generate_secret, named_role, role_name};
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
+use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
 
 /// Maximum token lifetime: ten years.
@@ -29,7 +30,14 @@ pub(crate) const TTL_SECONDS_MAX: u64 = 315_360_000;
 /// Maximum length of a token name in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "tokens",
+    text: "Credentials for this API.",
+    routes: &[routes],
+    parameters: &[PathParameter::TOKEN_ID],
+};
+
+fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_TOKENS, ADMIN, list).returns(200, "A page of results"),
         Route::write(CREATE_TOKEN, ADMIN, create)
@@ -43,7 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<TokenList>, Problem> {
-    let page = PageRequest::new(ListKind::Tokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(LIST_TOKENS.signature.path, query.limit.as_deref(), &[])?;
     let after = page.after_id(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();

@@ -10,9 +10,10 @@ use utoipa::ToSchema;
 
 use super::parameters;
 use crate::http::auth::{Access, role_name};
+use crate::http::resource::Resource;
 use crate::http::route::{HeaderSpec, ResponseSpec, Route};
 use crate::resources::regions;
-use crate::router::routes;
+use crate::router::all_resources;
 
 const API_DESCRIPTION: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
      bearer token (`amp_…`) with at least the role in `x-role`: `viewer` to read, `operator` to \
@@ -24,24 +25,6 @@ const API_DESCRIPTION: &str = "The control plane for OpAMP agents. Unless it is 
      `retryable` indicates whether the same request may succeed later, and `may_have_taken_effect` \
      whether anything may have changed. An unsupported method returns 405 with an `Allow` header.";
 
-const TAGS: &[(&str, &str)] = &[
-    ("agents", "Agents, their reports and their configuration state."),
-    ("configurations", "Named containers of immutable versions."),
-    ("groups", "Sets of agents and their assigned versions."),
-    ("rollouts", "Changes of a group from one version to another."),
-    ("dispatches", "Instructions to agents and their deliveries."),
-    ("cluster", "Membership, leadership and snapshots."),
-    ("regions", "Other clusters, and their invitations."),
-    ("activity", "Operator changes and fleet events."),
-    ("audit", "The hash-chained record of changes."),
-    ("tokens", "Credentials for this API."),
-    ("enrollment-tokens", "Credentials for agents."),
-    ("onboarding", "Instructions for connecting agents."),
-    ("session", "Browser sessions of the dashboard."),
-    ("health", "Health probes and metrics."),
-    ("about", "This document."),
-];
-
 /// The named schemas of the document.
 type Schemas = BTreeMap<String, Value>;
 
@@ -51,11 +34,15 @@ pub fn document() -> Value {
     let mut paths: Map<String, Value> = Map::new();
     let mut schemas = Schemas::new();
     register_schema(&mut schemas, describe_type::<ProblemBody>, false);
-    for route in routes() {
-        let item = paths.entry(route.endpoint.path).or_insert_with(|| json!({}));
-        item[route.endpoint.method.as_str().to_ascii_lowercase()] = describe_operation(&route, &mut schemas);
+    for resource in all_resources() {
+        for route in resource.all_routes() {
+            let item = paths.entry(route.endpoint.path).or_insert_with(|| json!({}));
+            item[route.endpoint.method.as_str().to_ascii_lowercase()] =
+                describe_operation(resource, &route, &mut schemas);
+        }
     }
-    let tags: Vec<_> = TAGS.iter().map(|(name, text)| json!({"name": name, "description": text})).collect();
+    let tags: Vec<_> =
+        all_resources().map(|resource| json!({"name": resource.tag, "description": resource.text})).collect();
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -125,7 +112,7 @@ fn security_fields(route: &Route) -> Value {
     }
 }
 
-fn describe_operation(route: &Route, schemas: &mut Schemas) -> Value {
+fn describe_operation(resource: &Resource, route: &Route, schemas: &mut Schemas) -> Value {
     let mut object = security_fields(route);
     let access = match route.access {
         Access::Open => "Open: needs no token.".to_owned(),
@@ -136,12 +123,12 @@ fn describe_operation(route: &Route, schemas: &mut Schemas) -> Value {
         text => format!("{text}\n\n{access}"),
     };
     object["operationId"] = json!(route.endpoint.name.to_ascii_lowercase());
-    object["tags"] = json!([route.tag]);
+    object["tags"] = json!([resource.tag]);
     object["summary"] = json!(route.endpoint.summary);
     object["description"] = json!(text);
     let mut codes = route.codes.clone();
     codes.extend(middleware_errors(route));
-    object["parameters"] = Value::from(describe_parameters(route, &mut codes));
+    object["parameters"] = Value::from(describe_parameters(resource, route, &mut codes));
     let mut content = Map::new();
     for (media, example) in &route.examples {
         content.insert((*media).to_owned(), json!({"schema": {"type": "string"}, "example": example}));
@@ -164,11 +151,8 @@ fn is_authenticated_read(route: &Route) -> bool {
 }
 
 /// Describes the parameters of a route, and adds the errors that they can cause to `codes`.
-fn describe_parameters(route: &Route, codes: &mut BTreeSet<Code>) -> Vec<Value> {
-    let path = route.endpoint.path;
-    let names_in_path = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut all: Vec<Value> =
-        names_in_path.filter_map(|name| parameters::describe_path_parameter(path, name)).collect();
+fn describe_parameters(resource: &Resource, route: &Route, codes: &mut BTreeSet<Code>) -> Vec<Value> {
+    let mut all = parameters::describe_path(route.endpoint.path, resource.parameters);
     if let Some(describe) = route.endpoint.query {
         all.extend(describe().iter().map(parameters::describe_query_parameter));
         codes.insert(Code::InvalidParameter);

@@ -21,12 +21,16 @@ use http::header;
 pub use self::assemble::document;
 pub use self::reference::reference;
 use crate::http::auth::Access;
+use crate::http::resource::Resource;
 use crate::http::route::Route;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) const RESOURCE: Resource =
+    Resource { tag: "about", text: "This document.", routes: &[routes], parameters: &[] };
+
+fn routes() -> Vec<Route> {
     vec![
-        Route::new(OPENAPI, Access::Open, json).tag("about").returns(200, "OpenAPI 3.1"),
-        Route::new(DOCS, Access::Open, page::page).tag("about").response_as::<String>(
+        Route::new(OPENAPI, Access::Open, json).returns(200, "OpenAPI 3.1"),
+        Route::new(DOCS, Access::Open, page::page).response_as::<String>(
             200,
             "text/html",
             "A self-contained HTML page",

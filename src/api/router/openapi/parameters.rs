@@ -1,56 +1,25 @@
 //! Descriptions of the parameters and headers that operations share.
 
-use ampora_rest::onboarding::AgentKind;
 use serde_json::{Value, json};
 use utoipa::openapi::path::Parameter;
 
 use crate::http::freshness::CONSISTENT;
 use crate::http::idempotency::KEY_BYTES_MAX;
 use crate::http::paging::{LIMIT_DEFAULT, LIMIT_MAX};
+use crate::http::resource::PathParameter;
 use crate::http::route::HeaderSpec;
 
-/// The pattern of resource names in paths.
-const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
-
-/// Describes a path parameter. Returns `None` if the name is unknown.
-pub(super) fn describe_path_parameter(path: &str, name: &str) -> Option<Value> {
-    let (text, schema, example) = match name {
-        "uid" => (
-            "The instance uid of an agent.",
-            json!({"type": "string", "format": "uuid"}),
-            "018f6b1c-7a5d-7c3e-9b2a-4d5e6f708192",
-        ),
-        "name" => (
-            "A name: 1 to 63 characters of `a-z`, `0-9`, `.`, `_` and `-`, beginning with a letter or digit.",
-            json!({"type": "string", "pattern": NAME_PATTERN}),
-            "edge",
-        ),
-        "kind" => ("The kind of agent.", json!({"type": "string", "enum": AgentKind::ALL}), "supervisor"),
-        "version" => (
-            "A version number, starting at 1, or `newest`.",
-            json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),
-            "newest",
-        ),
-        "id" if path.contains("tokens/") => (
-            "The ID of a token, which is unrelated to its secret.",
-            json!({"type": "string", "minLength": 1}),
-            "0123456789abcdef",
-        ),
-        "id" if path.contains("snapshots/") => {
-            ("The id of a snapshot.", json!({"type": "string", "minLength": 1}), "61837aca579a60801368d3910a08c60e")
-        }
-        "id" if path.contains("rollouts/") => {
-            ("The number of a rollout.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1042")
-        }
-        "id" if path.contains("members/") => {
-            ("The ID of a node.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1")
-        }
-        "id" => ("The number of a dispatch.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1"),
-        _ => return None,
+/// Describes the parameters in `path`. One that is not among the `known` ones is left out, which a test detects.
+pub(super) fn describe_path(path: &str, known: &[PathParameter]) -> Vec<Value> {
+    let describe = |(end, _): (usize, &str)| {
+        let (_, name) = path[..end].rsplit_once('{')?;
+        let parameter = known.iter().find(|parameter| path[..=end].ends_with(parameter.place))?;
+        Some(json!({
+            "name": name, "in": "path", "required": true, "description": parameter.text,
+            "schema": (parameter.schema)(), "example": parameter.example,
+        }))
     };
-    Some(json!({
-        "name": name, "in": "path", "required": true, "description": text, "schema": schema, "example": example,
-    }))
+    path.match_indices('}').filter_map(describe).collect()
 }
 
 /// Describes the `consistent` parameter of reads.
