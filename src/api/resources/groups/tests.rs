@@ -30,6 +30,8 @@ async fn group_has_all_fields_and_current_counts() {
     let response = app.get("/groups/prod").await;
     let group = response.ok(200);
     let reference = json!({"name": "edge", "version": 1, "hash": hash});
+    let rollouts = app.get("/rollouts").await.ok(200);
+    assert!(rollouts["items"][0]["id"].is_string(), "{rollouts}");
     let expected = json!({
         "name": "prod",
         "selector": "env=prod",
@@ -48,7 +50,7 @@ async fn group_has_all_fields_and_current_counts() {
         "failed": 1,
         "quarantined": null,
         "quarantined_hashes": [],
-        "rollout": null,
+        "rollout": rollouts["items"][0]["id"],
         "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
         "taken_by": [],
         "variables": {},
