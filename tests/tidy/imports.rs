@@ -50,7 +50,17 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["prost::"],
         within: EVERYWHERE,
-        allowed: &["proto/", "src/agents/", "src/simulate/", "src/view/reported.rs", "tests/", "benches/", "chaos/"],
+        allowed: &[
+            "proto/",
+            "src/agents/",
+            "src/simulate/",
+            "src/view/reported.rs",
+            "src/history/event/tests.rs",
+            "src/history/writer/tests.rs",
+            "tests/",
+            "benches/",
+            "chaos/",
+        ],
         applies_to_tests: true,
         why: "only code that handles OpAMP messages uses wire types",
     },
