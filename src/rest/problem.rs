@@ -232,7 +232,6 @@ impl Code {
 
 /// An error at a specific location in the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
 pub struct ProblemDetail {
     /// The column number, starting at 1.
     #[schema(required)]

@@ -14,8 +14,6 @@ import { Time } from '~/ui/Time'
 import { Expiry } from './Expiry'
 import classes from './SettingsPage.module.css'
 
-const isUsable = ({ state }: EnrollmentToken) => state !== 'revoked'
-
 /** Lists the tokens with which agents enroll. */
 export function EnrollmentTokens() {
   const mayRead = useIsAtLeast('admin')
@@ -91,17 +89,15 @@ const List = ({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (toke
             <Expiry at={token.expires_at} />
           </td>
           <td className={classes.actions}>
-            {isUsable(token) && (
-              <RoleButton
-                needs="admin"
-                variant="subtle"
-                color="danger"
-                aria-label={`Revoke ${token.name}`}
-                onClick={() => onRevoke(token)}
-              >
-                Revoke…
-              </RoleButton>
-            )}
+            <RoleButton
+              needs="admin"
+              variant="subtle"
+              color="danger"
+              aria-label={`Revoke ${token.name}`}
+              onClick={() => onRevoke(token)}
+            >
+              Revoke…
+            </RoleButton>
           </td>
         </tr>
       ))}
