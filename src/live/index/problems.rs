@@ -46,7 +46,7 @@ pub struct SharedProblem {
     pub since_ms: u64,
     /// The number of agents that have the problem.
     pub agents: usize,
-    /// The names of the groups to which these agents belong: the first [`GROUPS_MAX`] in sorted order.
+    /// The names of the groups to which these agents belong: the first `GROUPS_MAX` in sorted order.
     pub groups: Vec<Arc<str>>,
     /// A filter that matches all of these agents, and possibly others with a similar message.
     pub filter: String,
