@@ -192,10 +192,11 @@ enum Keys {
 }
 
 impl Keys {
-    fn below(self, key: &str) -> Self {
+    /// Returns what the keys of the object under `key` are. `is_health` says whether `key` belongs to a health report.
+    fn below(self, key: &str, is_health: bool) -> Self {
         match (self, key) {
             (Self::Attributes, _) | (Self::Fields, "attributes" | "metadata") => Self::Attributes,
-            (Self::Fields, "components") => Self::ComponentNames,
+            (Self::Fields, "components") if is_health => Self::ComponentNames,
             (Self::Fields | Self::ComponentNames, _) => Self::Fields,
         }
     }
@@ -225,6 +226,7 @@ fn redact_json_value(value: &mut Value, keys: Keys) {
 }
 
 fn redact_json_object(fields: &mut Map<String, Value>, keys: Keys) {
+    let is_health = fields.get("healthy").is_some_and(Value::is_boolean);
     let mut renamed = Vec::new();
     for (name, value) in fields.iter_mut() {
         if let Cow::Owned(redacted) = text(name) {
@@ -244,7 +246,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, keys: Keys) {
         } else if is_secret && is_replaceable {
             *value = REPLACEMENT.into();
         } else {
-            redact_json_value(value, keys.below(name));
+            redact_json_value(value, keys.below(name, is_health));
         }
     }
     for (name, redacted) in renamed {

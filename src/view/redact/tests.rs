@@ -118,10 +118,18 @@ fn json_under_a_sensitive_component_name_is_only_searched_for_patterns() {
 
 #[test]
 fn a_component_named_attributes_keeps_its_children_and_hides_its_own_attributes() {
-    let tree = |token: Value| json!({"components": {"attributes": {"attributes": {"token": token}, "components": {"token": {"healthy": true}}}}});
+    let tree = |token: Value| {
+        let component =
+            json!({"healthy": true, "attributes": {"token": token}, "components": {"token": {"healthy": true}}});
+        json!({"healthy": true, "components": {"attributes": component}})
+    };
     let mut value = tree(json!({"a": "S3CRETx9"}));
     json(&mut value);
     assert_eq!(value, tree(json!(REPLACEMENT)));
+    // In a list of available components, `components` is an ordinary name at the root.
+    let mut value = json!({"components": {"metadata": {"password": 1234}}});
+    json(&mut value);
+    assert_eq!(value["components"]["metadata"]["password"], REPLACEMENT);
 }
 
 #[test]
@@ -245,7 +253,8 @@ const FORMS: [&str; 14] = [
 fn entries() -> impl Strategy<Value = Vec<GeneratedEntry>> {
     let word = "[a-f][a-n]{0,6}";
     let leaf = prop_oneof![
-        (word, "[a-z0-9:/]{1,8}[a-z]").prop_map(|(key, value)| GeneratedEntry::Plain(key, value)),
+        // A value with a colon uses letters that spell no sensitive key, because `otp:a` does hold a secret.
+        (word, "([a-z0-9/]{1,8}|[x-z0-9:/]{1,8})[a-z]").prop_map(|(key, value)| GeneratedEntry::Plain(key, value)),
         (prop::sample::select(&SECRET_KEYS[..]), 0..FORMS.len(), prop::sample::select(&["", "  # note"][..]))
             .prop_map(|(key, form, tail)| GeneratedEntry::Secret(key, form, tail)),
     ];
