@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
-use crate::records::{Dispatch, EnrollmentToken, Group, RolloutRecord, Session, Token, Version};
+use crate::records::{Dispatch, EnrollmentToken, Group, RolloutRecord, Session, Token, Variables, Version};
 
 /// What a kind of proposal returns if it takes effect. Each such type corresponds to one variant of [`Outcome`].
 pub trait Output: Sized {
@@ -84,7 +84,7 @@ outcomes! {
     },
     /// The group after the change.
     Group as StoredGroup {
-        /// The group.
+        /// The group, without its variables and renderings.
         group: Arc<Group>,
         /// Whether the group was created.
         created: bool,
@@ -138,6 +138,16 @@ outcomes! {
     },
     /// The rollout after the change.
     Rollout(Arc<RolloutRecord>),
+}
+
+impl StoredGroup {
+    /// Leaves out the variables. They may be secret, and an outcome outlives its group under an idempotency key.
+    pub(crate) fn new(group: &Group, created: bool) -> Self {
+        Self {
+            group: Arc::new(Group { variables: Variables::new(), renderings: Vec::new(), ..group.clone() }),
+            created,
+        }
+    }
 }
 
 impl Output for () {

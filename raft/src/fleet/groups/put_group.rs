@@ -139,7 +139,7 @@ impl Fleet {
         let created = stored.is_none();
         // Dropping a rendering that is no longer needed is not a change.
         if let Some(old) = old.filter(|old| **old == Group { renderings: old.renderings.clone(), ..group.clone() }) {
-            return Ok(StoredGroup { group: Arc::new(old.clone()), created });
+            return Ok(StoredGroup::new(old, created));
         }
         group.revision = cx.index;
         group.changed_ms = cx.wall_ms;
@@ -151,7 +151,7 @@ impl Fleet {
             self.put_rollout(cx, rollout);
         }
         self.record_target_change(cx, stored.as_deref(), old_target, &group);
-        Ok(StoredGroup { group, created })
+        Ok(StoredGroup::new(&group, created))
     }
 
     /// Returns the version that the group would be assigned after `request`. The hash is that of the version's files

@@ -32,7 +32,7 @@ impl Command for RevertGroup {
         let Self { ref name, revision } = *self;
         let stored = fleet.group_at_revision(name, revision)?;
         let group = fleet.revert_to_previous(cx, "group.revert", &stored)?;
-        Ok(StoredGroup { group, created: false })
+        Ok(StoredGroup::new(&group, false))
     }
 }
 

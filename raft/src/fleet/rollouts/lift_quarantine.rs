@@ -48,7 +48,7 @@ impl Command for LiftQuarantine {
         let group = fleet.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
         fleet.put_rollout(cx, rollout);
         fleet.record_target_change(cx, Some(&stored), old_target, &group);
-        Ok(StoredGroup { group, created: false })
+        Ok(StoredGroup::new(&group, false))
     }
 }
 

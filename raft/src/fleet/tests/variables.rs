@@ -56,6 +56,17 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
+#[test]
+fn the_outcome_of_a_change_holds_no_variables() {
+    let mut log = Log::default();
+    log.add_version("edge", 1);
+    let (group, rendered) = assignment(1, 1, Pace::AllAtOnce);
+    let outcome = log.outcome(Proposal::PutGroup(PutGroup { rendered: Some(rendered), ..group }));
+    let Outcome::Group { group, .. } = outcome else { panic!("{outcome:?}") };
+    assert!(group.variables.is_empty() && group.renderings.is_empty(), "{group:?}");
+    assert_eq!(*log.fleet.variables("prod"), values(1));
+}
+
 /// Returns a log with one node, one agent and two versions. A single failure quarantines a version.
 fn log_with_two_versions() -> CheckedLog {
     let text: Arc<str> = "edge".into();
