@@ -128,7 +128,7 @@ fn call_hint(error: &CallError) -> &'static str {
             "\nhint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents \
              connect to another port"
         }
-        CallError::NoResponse { .. } | CallError::InvalidToken | CallError::Refused(_) => "",
+        CallError::NoResponse { .. } | CallError::InvalidToken | CallError::DotSegment | CallError::Refused(_) => "",
     }
 }
 
@@ -158,7 +158,7 @@ impl ClientError {
 
     /// Returns whether this is a usage error.
     pub(crate) fn is_usage(&self) -> bool {
-        matches!(self, Self::Usage(_) | Self::Call(CallError::InvalidToken))
+        matches!(self, Self::Usage(_) | Self::Call(CallError::InvalidToken | CallError::DotSegment))
     }
 
     /// Returns whether the error may be temporary, so that polling should continue.

@@ -9,6 +9,9 @@ pub enum CallError {
     /// The token has characters that a header cannot hold.
     #[error("the token cannot be sent")]
     InvalidToken,
+    /// A path parameter is `.` or `..`, which would address another endpoint.
+    #[error("`.` and `..` are not valid names")]
+    DotSegment,
     /// The connection to the node could not be established.
     #[error("cannot reach {url}: {reason}")]
     Unreachable { url: String, reason: String },

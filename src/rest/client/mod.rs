@@ -198,6 +198,9 @@ impl Client {
         key: Option<&str>,
         timeout: Duration,
     ) -> Result<reqwest::Response, CallError> {
+        if request.path.split('/').any(|segment| segment == "." || segment == "..") {
+            return Err(CallError::DotSegment);
+        }
         let mut builder = self.http.request(request.method.clone(), self.url_of(request)).headers(request.headers());
         if let Some(key) = key {
             builder = builder.header(IDEMPOTENCY_KEY, key);

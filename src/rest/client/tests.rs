@@ -185,6 +185,13 @@ async fn unknown_fields_are_kept_and_a_response_of_another_shape_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_name_cannot_address_another_endpoint() {
+    let node = ScriptedServer::start(vec![response(204, "", "")]).await;
+    let result = node.client().call(DELETE_TOKEN.at([".."])).await;
+    assert!(matches!(result, Err(CallError::DotSegment)), "{result:?}");
+}
+
+#[tokio::test]
 async fn responses_of_other_servers_are_rejected() {
     let redirect_header = "location: http://127.0.0.1:1/\r\n";
     for foreign_response in [
