@@ -38,7 +38,7 @@ pub(crate) struct Server {
     client: reqwest::Client,
 }
 
-/// What runs as a server.
+/// The program that runs as a server.
 enum Running {
     Ampora(Box<Node>),
     Peer(Process),

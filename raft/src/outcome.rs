@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{Dispatch, EnrollmentToken, Group, RolloutRecord, Session, Token, Variables, Version};
 
-/// What a kind of proposal returns if it takes effect. Each such type corresponds to one variant of [`Outcome`].
+/// The result of a proposal that takes effect. Each such type corresponds to one variant of [`Outcome`].
 pub trait Output: Sized {
     /// Converts the value to the form in which it is stored and sent to other nodes.
     fn into_outcome(self) -> Outcome;

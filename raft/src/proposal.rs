@@ -73,13 +73,13 @@ pub enum ProposerKind {
 
 /// The behavior of one kind of proposal.
 pub trait Command: Into<Proposal> {
-    /// Who may make this proposal.
+    /// The kind of caller that may make this proposal.
     const PROPOSER: ProposerKind;
 
     /// The lowest feature level at which every voter can apply this proposal, ignoring a proposal that it wraps.
     const LEVEL: u16;
 
-    /// What the proposal returns if it takes effect.
+    /// The result of the proposal if it takes effect.
     type Output: Output;
 
     /// Returns who may make this particular proposal. Only a kind whose steps differ in that overrides the method.

@@ -1,4 +1,4 @@
-//! What every part of a node needs: clocks, randomness, tasks, settings, telemetry, listeners and credentials.
+//! The basics for every part of a node: clocks, randomness, tasks, settings, telemetry, listeners and credentials.
 
 pub mod access;
 pub mod clock;

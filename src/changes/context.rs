@@ -29,7 +29,7 @@ pub trait Bodies: Sync {
     fn components(&self, hash: BodyHash, home: NodeId) -> BoxFuture<'_, io::Result<Option<Value>>>;
 }
 
-/// What a change depends on, apart from the fleet and the request.
+/// The inputs of a change, apart from the fleet and the request.
 pub struct ChangeContext<'a> {
     /// The stored bodies.
     pub bodies: &'a dyn Bodies,

@@ -55,7 +55,7 @@ pub struct Acceptance {
 pub struct Contact {
     /// The name of the caller.
     pub invited: Arc<str>,
-    /// What the caller may do.
+    /// The rights of the caller.
     pub grant: Grant,
     /// The nodes of the responding cluster.
     pub roster: WireRoster,

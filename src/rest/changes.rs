@@ -1,4 +1,4 @@
-//! What the requests that can change the configuration of agents have in common.
+//! The types shared by all requests that can change the configuration of agents.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

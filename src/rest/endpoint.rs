@@ -54,7 +54,7 @@ pub struct Endpoint<const N: usize, R, Q, B> {
     types: PhantomData<fn(Q, B) -> R>,
 }
 
-/// What the router and the OpenAPI document need to know about an [`Endpoint`].
+/// The description of an [`Endpoint`] for the router and the OpenAPI document.
 #[derive(Debug)]
 pub struct Signature {
     /// The name of the constant.

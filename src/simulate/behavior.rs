@@ -1,4 +1,4 @@
-//! What a socket needs from a simulated agent. Agents do no I/O and read no clock.
+//! The interface between a socket and a simulated agent. Agents do no I/O and read no clock.
 
 use ampora_proto::wire;
 use uuid::Uuid;

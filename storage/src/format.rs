@@ -22,7 +22,7 @@ pub(crate) const FORMAT_TEMP_FILE: &str = "format.new";
 pub(crate) const WAY_ACROSS: &str = "run `ampora export` against a node of the version that wrote it, then start this \
                                      version with an empty data directory and run `ampora apply`";
 
-/// What the file says about its directory.
+/// The format that the file declares for its directory.
 #[derive(Debug)]
 pub(crate) enum Format {
     /// This program can read the directory.

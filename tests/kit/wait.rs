@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// The result of one check of a condition: `bool`, `Option`, or `Result` with an error that describes the current
 /// state.
 pub trait Outcome {
-    /// What the wait returns when the condition is met.
+    /// The result of the wait when the condition is met.
     type Value;
 
     /// Returns the value if the condition is met, and otherwise a description of the state, which may be empty.

@@ -93,7 +93,7 @@ pub struct Key<T> {
     pub name: String,
     /// The accepted type and range, for the documentation.
     pub(super) accepts: String,
-    /// What applies while the key is unset, for the documentation.
+    /// The behavior while the key is unset, for the documentation.
     pub(super) if_unset: &'static str,
     /// The description, for the documentation. It is `None` for a key that names the file of a secret.
     pub(super) description: Option<&'static str>,

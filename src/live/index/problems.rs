@@ -38,7 +38,7 @@ impl ProblemKind {
 /// A problem and the agents that have it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SharedProblem {
-    /// What is wrong.
+    /// The kind of the problem.
     pub kind: ProblemKind,
     /// The redacted message of the agent that has had the problem longest.
     pub message: Option<Arc<str>>,

@@ -1,4 +1,4 @@
-//! What a collector with one configuration reports: its effective configuration and the tree of its health.
+//! The reports of a collector with one configuration: its effective configuration and the tree of its health.
 
 use std::collections::BTreeMap;
 

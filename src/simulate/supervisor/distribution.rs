@@ -1,4 +1,4 @@
-//! What all simulated supervisors of a run share: the list of their components, and one collector per configuration.
+//! The data that all supervisors of a run share: the list of their components, and one collector per configuration.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -47,7 +47,7 @@ enum Step {
 /// Steps, each with its delay in milliseconds since their cause.
 type Schedule = &'static [(u64, Step)];
 
-/// What follows *applying*. A supervisor reports *applied* only after its `config_apply_timeout`, 5 s by default.
+/// The steps after *applying*. A supervisor reports *applied* only after its `config_apply_timeout`, 5 s by default.
 const CHANGE: Schedule = &[
     (2, Step::Health(Phase::Stopped)),
     (5, Step::Health(Phase::ExtensionsStarting)),

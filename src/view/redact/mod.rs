@@ -182,7 +182,7 @@ pub fn json(value: &mut Value) {
     redact_json_value(value, Keys::Fields);
 }
 
-/// What the keys of a JSON object are.
+/// The meaning of the keys of a JSON object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keys {
     Fields,

@@ -1,4 +1,4 @@
-//! What an operator does to set a test up: creates configurations, groups and tokens, and waits for the cluster.
+//! Sets a test up as an operator would: creates configurations, groups and tokens, and waits for the cluster.
 //!
 //! Each change is repeated while its outcome is unknown.
 

@@ -90,7 +90,7 @@ pub(super) fn run_offline(
     }
 }
 
-/// What a backup file contains.
+/// The contents of a backup file.
 #[derive(Serialize)]
 struct Backup {
     file: String,

@@ -41,7 +41,7 @@ const POSSIBLE_LOSSES: [&str; 5] = [
     "History that only the other nodes have.",
 ];
 
-/// What the survivor has, and the result of the recovery.
+/// The state of the survivor, and the result of the recovery.
 #[derive(Serialize)]
 struct Report {
     node_id: u64,

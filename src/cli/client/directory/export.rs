@@ -37,7 +37,7 @@ pub struct ExportArgs {
     pub connection: ConnectionArgs,
 }
 
-/// What an export has done.
+/// The result of an export.
 #[derive(Debug, Default, Serialize)]
 struct ExportResult {
     written: Vec<String>,
