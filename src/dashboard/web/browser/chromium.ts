@@ -45,6 +45,15 @@ export async function press(page: Page, ...names: (string | RegExp)[]) {
   for (const name of names) await button(page, name).click()
 }
 
+/**
+ * Replaces the text of the editor, with the keys that a person uses. `fill` selects the old text behind the editor's
+ * back, and the editor drops that selection if findings arrive just then: findings/playwright-fill-keeps-codemirror-text.sh.
+ */
+export async function write(page: Page, text: string) {
+  await page.getByRole('textbox', { name: 'Collector configuration' }).press('ControlOrMeta+a')
+  await page.keyboard.insertText(text)
+}
+
 /** Waits for a text. The error contains the text of the page. */
 export const sees = (page: Page, text: string | RegExp) =>
   page

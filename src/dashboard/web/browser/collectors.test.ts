@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { button, open, sees } from './chromium'
+import { button, open, sees, write } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode, Program, TARGET, temporaryDirectory, until } from './node'
 
@@ -51,7 +51,7 @@ async function addSupervisor(page: Page) {
 
 async function rollOut(page: Page, version: number, port: number) {
   await open(page, '/configurations/edge/edit')
-  await page.locator('.cm-content').fill(JSON.stringify(listeningOn(port)))
+  await write(page, JSON.stringify(listeningOn(port)))
   await button(page, `Save version ${version}`).click()
   await button(page, `Roll out version ${version}`).click()
   await page.getByRole('radio', { name: 'everyone' }).check()

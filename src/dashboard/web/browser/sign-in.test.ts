@@ -1,7 +1,7 @@
 /** Signing in and out, on one node and in a cluster. */
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
-import { button, open, sees } from './chromium'
+import { button, open, sees, write } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode, until } from './node'
 
@@ -46,7 +46,7 @@ it('the link of `ampora dashboard` works once', async () => {
 it('a draft survives the end of the session', async () => {
   const page = await newTab(node)
   await open(page, '/configurations/draft/edit')
-  await page.locator('.cm-content').fill('# my draft')
+  await write(page, '# my draft')
   await page.context().clearCookies()
   await page.keyboard.type('.')
   await enterToken(page, node.token)
