@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
+use ampora_rest::groups::SHOW_GROUP;
+use ampora_rest::tokens::LIST_TOKENS;
 use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_test_kit::requests;
 use anyhow::ensure;
 use clap::Args;
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::cluster::WAIT;
@@ -68,8 +70,7 @@ impl Assign {
         let cold_start = self.cost(&server, 0.0).await?;
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
-        let path = "/configurations/load/versions";
-        server.request(Method::POST, path, Some(("text/yaml", body))).await?;
+        server.call(requests::create_version("load", &body)).await?;
         let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
         let mut slowest_probe = Duration::ZERO;
         let (answered_after, applied_after) = tokio::select! {
@@ -119,14 +120,12 @@ impl Assign {
     /// Assigns the configuration. Returns the time until the API answers, and the time until it reports that all agents
     /// have applied the configuration.
     async fn assign(&self, server: &Server) -> anyhow::Result<(Duration, Duration)> {
-        let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
-        let body = Some(("application/json", group.to_string()));
+        let assign = requests::put_group("all", &requests::assigning_at_once("load", "*"));
         let began_us = SystemClock.micros();
-        server.request(Method::PUT, "/groups/all", body).await?;
+        server.call(assign).await?;
         let answered_after = SystemClock.elapsed(began_us);
-        let check = async || {
-            server.request(Method::GET, "/groups/all", None).await.is_ok_and(|group| group["confirmed"] == self.agents)
-        };
+        let check =
+            async || server.call(SHOW_GROUP.at(["all"])).await.is_ok_and(|group| group.confirmed == self.agents);
         WAIT.until_async("all agents have applied the configuration", check).await?;
         Ok((answered_after, SystemClock.elapsed(began_us)))
     }
@@ -136,7 +135,7 @@ impl Assign {
 async fn probe(server: &Server, slowest: &mut Duration) -> anyhow::Result<Infallible> {
     loop {
         let began_us = SystemClock.micros();
-        server.request(Method::GET, "/tokens", None).await?;
+        server.call(LIST_TOKENS.call()).await?;
         *slowest = SystemClock.elapsed(began_us).max(*slowest);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -7,11 +7,15 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_rest::agents::ConfigCondition;
+use ampora_rest::cluster::{NodeRole, SHOW_CLUSTER};
+use ampora_rest::endpoint::Call;
+use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
-use ampora_test_kit::{Wait, within};
+use ampora_test_kit::{Wait, requests, within};
 use anyhow::Context;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -88,8 +92,8 @@ impl Cluster {
 
     /// Adds an empty node.
     pub(crate) async fn join(&mut self, slot: u8, program: &Path) -> anyhow::Result<()> {
-        let created = self.send(Method::POST, "/cluster/join-tokens", json!({})).await?;
-        self.start(slot, program, tempfile::tempdir()?, created["token"].as_str()).await
+        let created = self.call(CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: None, ttl_seconds: None })).await?;
+        self.start(slot, program, tempfile::tempdir()?, created.token.as_deref()).await
     }
 
     /// Drains a node and returns its home.
@@ -97,48 +101,40 @@ impl Cluster {
         self.nodes.remove(&slot).context("the slot is empty")?.stop().await
     }
 
-    /// Sends a request to the node in the lowest slot. A null body is left out.
-    pub(crate) async fn send(&self, method: Method, path: &str, body: Value) -> anyhow::Result<Value> {
-        let body = (!body.is_null()).then(|| ("application/json", body.to_string()));
-        let node = self.nodes.values().next().context("no node runs")?;
-        node.request(method, path, body).await
+    /// Calls the node in the lowest slot.
+    pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
+        self.nodes.values().next().context("no node runs")?.call(call).await
     }
 
-    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Value> {
-        self.send(Method::GET, path, Value::Null).await
-    }
-
-    async fn wait_for(&self, path: &str, is_met: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
-        let check = async || self.get(path).await.map(|body| is_met(&body).then_some(())).transpose();
-        WAIT.until_async(path, check).await?
+    async fn wait_for<R: DeserializeOwned, Q>(
+        &self,
+        call: Call<R, Q>,
+        is_met: impl Fn(&R) -> bool,
+    ) -> anyhow::Result<()> {
+        let check = async || self.call(call.clone()).await.map(|body| is_met(&body).then_some(())).transpose();
+        WAIT.until_async(&call.request.target(), check).await?
     }
 
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.
     pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
-        self.wait_for("/summary", |summary| summary["agents"]["healthy"] == agents).await?;
-        self.wait_for("/cluster", |view| {
-            let nodes = view["nodes"].as_array().into_iter().flatten();
-            nodes.filter(|node| node["role"] == "voter" && node["live"] == true).count() == self.nodes.len()
+        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.agents.healthy == agents).await?;
+        self.wait_for(SHOW_CLUSTER.call(), |view| {
+            view.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == self.nodes.len()
         })
         .await
     }
 
     /// Assigns a configuration of 4 kB to all agents at once, and waits until the API reports that all of them run it.
     pub(crate) async fn assign(&self, agents: usize) -> anyhow::Result<()> {
-        let body = version(&format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440)));
-        self.send(Method::POST, "/configurations/load/versions", body).await?;
-        let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
-        self.send(Method::PUT, "/groups/all", group).await?;
+        let yaml = format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440));
+        self.call(requests::create_version("load", &yaml)).await?;
+        self.call(requests::put_group("all", &requests::assigning_at_once("load", "*"))).await?;
         self.wait_until_current(agents).await
     }
 
     /// Waits until this many agents run the configuration of their group.
     pub(crate) async fn wait_until_current(&self, agents: usize) -> anyhow::Result<()> {
-        self.wait_for("/summary", |summary| summary["config"]["current"] == agents).await
+        let current = ConfigCondition::Current.as_str();
+        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.config.get(current) == Some(&agents)).await
     }
-}
-
-/// Returns the request body that creates a configuration version with one YAML file.
-pub(crate) fn version(text: &str) -> Value {
-    json!({"files": [{"name": "", "content_type": "text/yaml", "body": text}]})
 }

@@ -6,10 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
+use ampora_rest::agents::{AgentRow, PUT_LABELS, ServerLabels};
+use ampora_rest::paging::LIMIT_MAX;
+use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_test_kit::requests;
 use anyhow::{Context, ensure};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use reqwest::{Method, Response};
+use reqwest::Response;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -82,23 +87,15 @@ impl EventLoad {
 
     /// Waits until all agents are connected and their first reports are published, and returns their UIDs.
     async fn wait_for_uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
-        while server.request(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents {
+        while server.call(SHOW_SUMMARY.call()).await?.agents.total != self.agents {
             sleep(Duration::from_millis(200)).await;
         }
         let mut stream = server.subscribe("agent.*").await?;
         while let Ok(chunk) = timeout(Duration::from_secs(3), stream.chunk()).await {
             chunk?.context("the stream has ended")?;
         }
-        let (mut uids, mut next) = (Vec::new(), String::new());
-        loop {
-            let page = server.request(Method::GET, &format!("/agents?fields=row&limit=1000{next}"), None).await?;
-            let rows = page["items"].as_array().into_iter().flatten();
-            uids.extend(rows.filter_map(|row| row["instance_uid"].as_str()).map(str::to_owned));
-            let Some(token) = page["continue"].as_str() else {
-                return Ok(uids);
-            };
-            next = format!("&continue={token}");
-        }
+        let pages = server.node()?.read_pages(&requests::list_rows().limit(LIMIT_MAX));
+        Ok(pages.iter().flat_map(|page| &page.items).map(|row| row.instance_uid.to_string()).collect())
     }
 
     /// Changes each agent once. Returns the times at which the requests were sent.
@@ -107,8 +104,8 @@ impl EventLoad {
         let changes = stream::iter((0..).zip(uids)).map(|(number, uid)| async move {
             let due: u64 = start + number * 1_000_000 / self.rate;
             sleep(Duration::from_micros(due.saturating_sub(SystemClock.micros()))).await;
-            let (sent, body) = (SystemClock.micros(), json!({"changed": "yes"}).to_string());
-            server.request(Method::PUT, &format!("/agents/{uid}/labels"), Some(("application/json", body))).await?;
+            let (sent, labels) = (SystemClock.micros(), ServerLabels::from([("changed".to_owned(), "yes".to_owned())]));
+            server.call(PUT_LABELS.at([uid]).body(&labels)).await?;
             Ok((uid, sent))
         });
         changes.buffer_unordered(WRITERS).try_collect().await
@@ -123,8 +120,9 @@ async fn read_arrival_times(mut stream: Response, count: usize) -> anyhow::Resul
         let end = buffer.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
         for data in str::from_utf8(&buffer[..end])?.lines().filter_map(|line| line.strip_prefix("data: ")) {
             let event: Value = serde_json::from_str(data)?;
-            let uid = event["object"]["instance_uid"].as_str().context("the stream had to resynchronize")?;
-            times.entry(uid.to_owned()).or_insert(SystemClock.micros());
+            let row =
+                AgentRow::deserialize(&event["object"]).with_context(|| format!("not an agent's event: {data}"))?;
+            times.entry(row.instance_uid.to_string()).or_insert(SystemClock.micros());
         }
         buffer.drain(..end);
     }

@@ -14,11 +14,19 @@ use ampora_raft::records::{
     AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, StringInterner,
 };
 use ampora_raft::rows::{Row, RowKey};
+use ampora_rest::agents::{
+    AgentListQuery, AgentRowList, COUNT_AGENTS, CountsQuery, PUT_LABELS, SUGGEST_FILTERS, SuggestionsQuery,
+};
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::endpoint::{Call, Request};
+use ampora_rest::groups::{LIST_GROUPS, PREVIEW_GROUP, Pace, PutGroup};
+use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_storage::store::{Store, StoreOptions};
 use ampora_test_kit::memory_bytes;
+use ampora_test_kit::requests::{self, list_agents, list_rows, put_group, select_agents};
 use anyhow::Context;
 use clap::Args;
-use reqwest::Method;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::process::Server;
@@ -31,7 +39,7 @@ pub(crate) struct FleetSizes {
     agents: Vec<usize>,
     /// Number of requests of each kind
     #[arg(long, default_value_t = 200)]
-    requests: usize,
+    requests: u16,
 }
 
 /// The results for one fleet.
@@ -81,46 +89,26 @@ impl FleetSizes {
         let fleet_bytes = fill_in_subprocess(&home.path().join("data"), agents).await?;
         let server = Server::with_home(home, None, &[]).await?;
         // The first list request blocks until the node has built its index of agents.
-        let first_page = server.request(Method::GET, SORTED_PAGE, None).await?;
+        let first_page = server.call(sorted_page()).await?;
         let memory = server.memory();
-        let mut requests = timed_requests();
-        requests.extend(DASHBOARD_REQUESTS.map(|(name, path)| (name, Method::GET, path, None)));
         let mut latencies = Vec::new();
-        for (name, method, path, body) in &requests {
-            let percentiles = self.time_request(&server, method, path, body.as_ref()).await?;
-            latencies.push((*name, percentiles));
+        for (name, request) in OPERATOR_REQUESTS.iter().chain(DASHBOARD_REQUESTS) {
+            latencies.push((*name, self.time_request(&server, request).await?));
         }
-        if let Some(token) = first_page["continue"].as_str() {
-            let path = format!("{SORTED_PAGE}&continue={token}");
-            latencies.push(("next_sorted_page", self.time_request(&server, &Method::GET, &path, None).await?));
+        if let Some(token) = first_page.r#continue {
+            let next_page = |_| sorted_page().after(&token).request;
+            latencies.push(("next_sorted_page", self.time_request(&server, next_page).await?));
         }
         Ok(FleetCost { memory, fleet_bytes, latencies })
     }
 
     /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
-    ///
-    /// The placeholders `{turn}` and `"turn"` become the number of the iteration, so that requests differ. `{uid}`
-    /// becomes the UID of an existing agent.
-    async fn time_request(
-        &self,
-        server: &Server,
-        method: &Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> anyhow::Result<[u64; 3]> {
+    async fn time_request(&self, server: &Server, request: impl Fn(u16) -> Request) -> anyhow::Result<[u64; 3]> {
         let mut latencies_us = Vec::new();
-        for iteration in 0..self.requests {
-            let path = path.replace("{turn}", &iteration.to_string());
-            let path = path.replace("{uid}", &agent_record(7).uid.to_string());
-            let body = body.map(|body| {
-                let text = body.to_string().replace("\"turn\"", &iteration.to_string());
-                text.replace("{turn}", &iteration.to_string())
-            });
+        for turn in 0..self.requests {
+            let (request, target) = (request(turn), request(turn).target());
             let began = SystemClock.micros();
-            server
-                .request(method.clone(), &path, body.map(|body| ("application/json", body)))
-                .await
-                .with_context(|| path.clone())?;
+            server.call(Call::<IgnoredAny>::from(request)).await.context(target)?;
             latencies_us.push(SystemClock.micros().saturating_sub(began));
         }
         latencies_us.sort_unstable();
@@ -132,51 +120,75 @@ impl FleetSizes {
 
 /// Creates ten groups by team, and a configuration for the first of them.
 async fn create_groups(server: &Server) -> anyhow::Result<()> {
-    let yaml = Some(("text/yaml", "receivers: {nop: }\n".to_owned()));
-    server.request(Method::POST, "/configurations/edge/versions", yaml).await?;
+    server.call(requests::create_version("edge", "receivers: {nop: }\n")).await?;
     for team in 0..10 {
-        let body = json!({
-            "selector": format!("team=t{team}"),
-            "pace": "all-at-once",
-            "configuration": if team == 0 { json!({"name": "edge"}) } else { Value::Null },
-        });
-        let body = Some(("application/json", body.to_string()));
-        server.request(Method::PUT, &format!("/groups/g{team}"), body).await?;
+        let group = PutGroup {
+            configuration: Some((team == 0).then(|| requests::version("edge", None))),
+            pace: Some(Pace::AllAtOnce),
+            ..requests::selecting(&format!("team=t{team}"))
+        };
+        server.call(put_group(&format!("g{team}"), &group)).await?;
     }
     Ok(())
 }
 
-/// The first page of agents, sorted by name.
-const SORTED_PAGE: &str = "/agents?fields=row&labels=env,team&sort=name";
+/// A request's name in the results, and the request for each turn. The number of the turn makes requests differ.
+type TimedRequest = (&'static str, fn(u16) -> Request);
 
-/// The names and paths of the requests that the dashboard sends.
-const DASHBOARD_REQUESTS: [(&str, &str); 9] = [
-    ("sort_by_name", SORTED_PAGE),
-    ("sort_by_state", "/agents?fields=row&sort=state"),
-    ("filter_and_sort_by_label", "/agents?fields=row&filter=state!=healthy,env!=e1&sort=-team"),
-    ("filter_by_text", "/agents?fields=row&filter=text=host-{turn}1&sort=name"),
-    ("counts_with_facets", "/agents/counts?filter=env=e1,config=offline&by=state,config&facets=true"),
-    ("suggested_keys", "/agents/suggestions?text=e"),
-    ("suggested_values", "/agents/suggestions?text=team=t"),
-    ("summary", "/summary"),
-    ("groups", "/groups"),
+/// The requests of operators and scripts. The selectors match one agent in a hundred.
+const OPERATOR_REQUESTS: &[TimedRequest] = &[
+    ("page_by_indexed_selector", |_| select_agents("team=t7,env=e1").limit(100).request),
+    ("page_of_all", |_| list_agents().limit(100).request),
+    ("page_by_pattern", |_| select_agents("team =~ t7,env=e1").limit(100).request),
+    ("page_by_text", |turn| {
+        let query = AgentListQuery { q: Some(format!("host-{turn}1")), ..AgentListQuery::default() };
+        list_agents().query(&query).limit(100).request
+    }),
+    ("preview_of_a_group", |_| PREVIEW_GROUP.at(["g1"]).limit(100).request),
+    ("dry_run", |_| {
+        let dry_run = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+        put_group("g1", &requests::assigning("edge", None)).query(&dry_run).request
+    }),
+    ("write_of_a_group", |turn| {
+        put_group("g2", &PutGroup { priority: Some(turn.into()), ..PutGroup::default() }).request
+    }),
+    ("write_of_labels", |turn| {
+        let labels = [("team".to_owned(), "t7".to_owned()), ("round".to_owned(), format!("r-{turn}"))];
+        PUT_LABELS.at([&agent_record(7).uid.to_string()]).body(&labels.into()).request
+    }),
 ];
 
-/// A request's name in the results, its method, its path and its body.
-type TimedRequest = (&'static str, Method, &'static str, Option<Value>);
+/// The requests that the dashboard sends.
+const DASHBOARD_REQUESTS: &[TimedRequest] = &[
+    ("sort_by_name", |_| sorted_page().request),
+    ("sort_by_state", |_| rows(None, "state").request),
+    ("filter_and_sort_by_label", |_| rows(Some("state!=healthy,env!=e1"), "-team").request),
+    ("filter_by_text", |turn| rows(Some(&format!("text=host-{turn}1")), "name").request),
+    ("counts_with_facets", |_| {
+        let (filter, by) = (Some("env=e1,config=offline".to_owned()), Some("state,config".to_owned()));
+        COUNT_AGENTS.call().query(&CountsQuery { filter, by, facets: Some(true) }).request
+    }),
+    ("suggested_keys", |_| suggestions("e")),
+    ("suggested_values", |_| suggestions("team=t")),
+    ("summary", |_| SHOW_SUMMARY.call().request),
+    ("groups", |_| LIST_GROUPS.call().request),
+];
 
-/// Returns the requests to measure. The selectors match one agent in a hundred.
-fn timed_requests() -> Vec<TimedRequest> {
-    vec![
-        ("page_by_indexed_selector", Method::GET, "/agents?selector=team%3Dt7,env%3De1&limit=100", None),
-        ("page_of_all", Method::GET, "/agents?limit=100", None),
-        ("page_by_pattern", Method::GET, "/agents?selector=team%20%3D~%20t7,env%3De1&limit=100", None),
-        ("page_by_text", Method::GET, "/agents?q=host-{turn}1&limit=100", None),
-        ("preview_of_a_group", Method::GET, "/groups/g1/preview?limit=100", None),
-        ("dry_run", Method::PUT, "/groups/g1?dry_run=true", Some(json!({"configuration": {"name": "edge"}}))),
-        ("write_of_a_group", Method::PUT, "/groups/g2", Some(json!({"priority": "turn"}))),
-        ("write_of_labels", Method::PUT, "/agents/{uid}/labels", Some(json!({"team": "t7", "round": "r-{turn}"}))),
-    ]
+fn rows(filter: Option<&str>, sort: &str) -> Call<AgentRowList, AgentListQuery> {
+    let (filter, sort) = (filter.map(str::to_owned), Some(sort.to_owned()));
+    list_rows().query(&AgentListQuery { filter, sort, ..AgentListQuery::default() })
+}
+
+/// Asks for the first page of agents, sorted by name.
+fn sorted_page() -> Call<AgentRowList, AgentListQuery> {
+    rows(None, "name").query(&AgentListQuery { labels: Some("env,team".to_owned()), ..AgentListQuery::default() })
+}
+
+fn suggestions(text: &str) -> Request {
+    SUGGEST_FILTERS
+        .call()
+        .query(&SuggestionsQuery { text: Some(text.to_owned()), ..SuggestionsQuery::default() })
+        .request
 }
 
 /// Options for writing agents into the data directory of a stopped node.

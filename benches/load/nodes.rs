@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
+use ampora_rest::tokens::Role;
+use ampora_test_kit::requests;
 use clap::Args;
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, start_agents};
@@ -50,8 +51,9 @@ impl ClusterSizes {
         .await?;
         let mut writes_us = Vec::new();
         for number in 0..100 {
-            let (began_us, token) = (SystemClock.micros(), json!({"name": format!("t{number}"), "role": "viewer"}));
-            cluster.send(Method::POST, "/tokens", token).await?;
+            let (create, began_us) =
+                (requests::create_token(&format!("t{number}"), Role::Viewer), SystemClock.micros());
+            cluster.call(create).await?;
             writes_us.push(SystemClock.micros() - began_us);
         }
         writes_us.sort_unstable();

@@ -2,15 +2,22 @@
 //! stopping, down or starting.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::ensure;
-use reqwest::{Client, Method};
+use ampora_rest::client::{CallError, Client};
+use ampora_rest::endpoint::Call;
+use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_rest::tokens::Role;
+use ampora_test_kit::{client, requests};
+use anyhow::{Context, ensure};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
-use super::cluster::{Cluster, host, version};
-use super::process::POOL_IDLE;
+use super::cluster::{Cluster, host};
+
+/// Time limit for one request.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -24,11 +31,12 @@ pub(crate) struct Observations {
     requests: usize,
     retries: usize,
     writes: usize,
-    stale_agents_max: u64,
+    stale_agents_max: usize,
 }
 
 pub(crate) struct Operator {
-    client: Client,
+    /// A client for each slot that has been called.
+    clients: BTreeMap<u8, Client>,
     token: String,
     pub(crate) observations: Observations,
 }
@@ -37,26 +45,17 @@ impl Operator {
     /// Creates an operator with a token of its own, because a node's admin token becomes invalid when the node is
     /// removed.
     pub(crate) async fn new(cluster: &Cluster) -> anyhow::Result<Self> {
-        let created = cluster.send(Method::POST, "/tokens", json!({"name": "load", "role": "operator"})).await?;
-        Ok(Self {
-            client: Client::builder()
-                .no_proxy()
-                .pool_idle_timeout(POOL_IDLE)
-                .timeout(Duration::from_secs(15))
-                .build()?,
-            token: serde_json::from_value(created["token"].clone())?,
-            observations: Observations::default(),
-        })
+        let token = cluster.call(requests::create_token("load", Role::Operator)).await?.token.context("no token")?;
+        Ok(Self { clients: BTreeMap::new(), token, observations: Observations::default() })
     }
 
     /// Sends requests until a request fails twice, a write is lost or repeated, or an agent is shown as disconnected.
     pub(crate) async fn work(&mut self, members: &Cell<[u8; 3]>) -> anyhow::Result<()> {
         loop {
             self.write(members.get()).await?;
-            let summary = self.request(members.get(), "/summary", None).await?;
-            ensure!(summary["agents"]["disconnected"] == 0, "agents are shown as disconnected: {summary}");
-            let stale = summary["agents"]["stale"].as_u64().unwrap_or_default();
-            self.observations.stale_agents_max = self.observations.stale_agents_max.max(stale);
+            let agents = self.call(members.get(), SHOW_SUMMARY.call(), None).await?.agents;
+            ensure!(agents.disconnected == 0, "agents are shown as disconnected: {agents:?}");
+            self.observations.stale_agents_max = self.observations.stale_agents_max.max(agents.stale);
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -65,30 +64,39 @@ impl Operator {
     /// effect exactly once.
     pub(crate) async fn write(&mut self, members: [u8; 3]) -> anyhow::Result<()> {
         let number = self.observations.writes + 1;
-        let body = version(&format!("number: {number}\n"));
-        let created = self.request(members, "/configurations/counter/versions", Some(body)).await?;
-        ensure!(created["version"] == number, "write {number} has the result {created}");
+        let create = requests::create_version("counter", &format!("number: {number}\n"));
+        let created = self.call(members, create, Some(&number.to_string())).await?.version;
+        ensure!(created.version as usize == number, "write {number} has the result {created:?}");
         self.observations.writes = number;
         Ok(())
     }
 
-    async fn request(&mut self, members: [u8; 3], path: &str, body: Option<Value>) -> reqwest::Result<Value> {
+    /// Calls the next member. After a failure, it calls the member after that one, with the same idempotency key.
+    async fn call<R: DeserializeOwned, Q, B>(
+        &mut self,
+        members: [u8; 3],
+        call: Call<R, Q, B>,
+        key: Option<&str>,
+    ) -> anyhow::Result<R> {
         self.observations.requests += 1;
-        let (member_index, key) = (self.observations.requests, self.observations.writes);
-        let attempt = async |member_index: usize| {
-            let url = format!("http://{}:4321/api/v1{path}", host(members[member_index % members.len()]));
-            let request = match &body {
-                Some(body) => self.client.post(url).header("idempotency-key", key).json(body),
-                None => self.client.get(url),
-            };
-            request.bearer_auth(&self.token).send().await?.error_for_status()?.json().await
-        };
-        let first: reqwest::Result<Value> = attempt(member_index).await;
-        let Err(error) = &first else { return first };
+        let [first, second] = [0, 1].map(|step| members[(self.observations.requests + step) % members.len()]);
+        let outcome = self.attempt(first, call.clone(), key).await;
+        let Err(error) = &outcome else { return outcome };
         self.observations.retries += 1;
-        if error.is_status() {
+        if matches!(error.downcast_ref(), Some(CallError::Refused(_))) {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        attempt(member_index + 1).await
+        self.attempt(second, call, key).await
+    }
+
+    async fn attempt<R: DeserializeOwned, Q, B>(
+        &mut self,
+        slot: u8,
+        call: Call<R, Q, B>,
+        key: Option<&str>,
+    ) -> anyhow::Result<R> {
+        let client =
+            self.clients.entry(slot).or_insert_with(|| client(&format!("http://{}:4321", host(slot)), &self.token));
+        Ok(tokio::time::timeout(TIMEOUT, client.call_once(call, key)).await??.body)
     }
 }

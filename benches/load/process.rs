@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
 use std::time::Duration;
 
-use ampora_test_kit::{Node, Process, Program, Signal, TIMEOUT, memory_bytes, sample, within};
+use ampora_rest::client::Client;
+use ampora_rest::endpoint::{Call, Request};
+use ampora_rest::events::{EventsQuery, STREAM_EVENTS};
+use ampora_rest::probes::METRICS;
+use ampora_test_kit::{Node, Process, Program, Signal, TIMEOUT, client, memory_bytes, sample, within};
 use anyhow::Context;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use url::Url;
 
@@ -24,23 +27,21 @@ const QUIET_PERIOD: Duration = Duration::from_secs(3);
 const QUIET_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long an idle HTTP connection stays in the pool. Must be shorter than a node's idle timeout of ten seconds.
-pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
+const POOL_IDLE: Duration = Duration::from_secs(5);
 
 /// A server that runs until it is dropped.
 pub(crate) struct Server {
     running: Running,
     /// The URL for agents.
     pub(crate) agents: Url,
-    /// The URL of the listener for operators, or an empty text for a server other than Ampora.
-    admin_url: String,
     home: TempDir,
-    /// Reused for API requests, because creating a client loads the system's CA certificates.
-    client: reqwest::Client,
+    /// Reads the metrics and event streams. It is reused, because creating it loads the system's CA certificates.
+    http: reqwest::Client,
 }
 
 /// The program that runs as a server.
 enum Running {
-    Ampora(Box<Node>),
+    Ampora(Box<Node>, Box<Client>),
     Peer(Process),
 }
 
@@ -64,12 +65,12 @@ impl Server {
     ) -> anyhow::Result<Self> {
         let starting = pinned(program, core).spawn(home.path(), &[&["log.level=warn"], settings].concat());
         let node = tokio::task::spawn_blocking(|| starting.ready()).await?;
+        let client = client(&node.admin_url(), &node.token);
         Ok(Self {
             agents: node.opamp_url().parse()?,
-            admin_url: node.admin_url(),
-            running: Running::Ampora(Box::new(node)),
+            running: Running::Ampora(Box::new(node), Box::new(client)),
             home,
-            client: reqwest::Client::builder().pool_idle_timeout(POOL_IDLE).build()?,
+            http: reqwest::Client::builder().pool_idle_timeout(POOL_IDLE).build()?,
         })
     }
 
@@ -104,23 +105,26 @@ impl Server {
         Ok(Self {
             running: Running::Peer(process),
             agents: format!("ws://{address}/v1/opamp").parse()?,
-            admin_url: String::new(),
             home,
-            client: reqwest::Client::new(),
+            http: reqwest::Client::new(),
         })
     }
 
     /// Returns the node, unless this is a server other than Ampora.
     pub(crate) fn node(&self) -> anyhow::Result<&Node> {
+        Ok(self.node_and_client()?.0)
+    }
+
+    fn node_and_client(&self) -> anyhow::Result<(&Node, &Client)> {
         match &self.running {
-            Running::Ampora(node) => Ok(node),
+            Running::Ampora(node, client) => Ok((node, client)),
             Running::Peer(_) => anyhow::bail!("this server is not Ampora"),
         }
     }
 
     fn process(&self) -> &Process {
         match &self.running {
-            Running::Ampora(node) => &node.process,
+            Running::Ampora(node, _) => &node.process,
             Running::Peer(process) => process,
         }
     }
@@ -163,7 +167,7 @@ impl Server {
     }
 
     async fn metrics(&self) -> anyhow::Result<String> {
-        Ok(self.client.get(format!("{}/metrics", self.admin_url)).send().await?.text().await?)
+        Ok(self.open(&METRICS.call().request).await?.text().await?)
     }
 
     /// Returns the disk space that the data directory takes, in bytes.
@@ -194,27 +198,22 @@ impl Server {
         Ok((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
     }
 
-    /// Sends a request to the REST API and returns the response.
-    pub(crate) async fn request(
-        &self,
-        method: reqwest::Method,
-        path: &str,
-        body: Option<(&str, String)>,
-    ) -> anyhow::Result<Value> {
-        let (admin, token) = (&self.admin_url, &self.node()?.token);
-        let mut request = self.client.request(method, format!("{admin}/api/v1{path}")).bearer_auth(token);
-        if let Some((content_type, body)) = body {
-            request = request.header("content-type", content_type).body(body);
-        }
-        let response = request.send().await?.error_for_status()?;
-        Ok(response.json().await?)
+    /// Makes a call once, without an idempotency key, so that its duration is that of one plain request.
+    pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
+        Ok(self.node_and_client()?.1.call_once(call, None).await?.body)
     }
 
     /// Opens an event stream.
     pub(crate) async fn subscribe(&self, kinds: &str) -> anyhow::Result<reqwest::Response> {
-        let (admin, token) = (&self.admin_url, &self.node()?.token);
-        let request = self.client.get(format!("{admin}/api/v1/events?kinds={kinds}"));
-        Ok(request.bearer_auth(token).send().await?.error_for_status()?)
+        let query = EventsQuery { kinds: Some(kinds.to_owned()), ..EventsQuery::default() };
+        self.open(&STREAM_EVENTS.call().query(&query).request).await
+    }
+
+    /// Sends a `GET` whose response is not JSON.
+    async fn open(&self, request: &Request) -> anyhow::Result<reqwest::Response> {
+        let (node, client) = self.node_and_client()?;
+        let url = format!("{}{}", client.base_url(), request.target());
+        Ok(self.http.get(url).bearer_auth(&node.token).send().await?.error_for_status()?)
     }
 }
 

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
+use ampora_rest::audit::VERIFY_AUDIT;
+use ampora_rest::cluster::{NewFeatureLevel, REMOVE_MEMBER, SET_FEATURE_LEVEL};
 use ampora_simulate::SimulatedFleet;
 use anyhow::{Context, ensure};
 use clap::Args;
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -42,7 +43,7 @@ impl Upgrade {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut cluster = Cluster::create(&self.old, 3).await?;
         let fleet = start_agents(self.agents, 0..3).await?;
-        let mut finalized = Value::Null;
+        let mut finalized = None;
         let mut result = run_under_load(&mut cluster, fleet, async |cluster, _| {
             // The first node is also downgraded once, which must be possible until the upgrade is finalized.
             for (slot, program) in [(2, &self.new), (2, &self.old), (2, &self.new), (1, &self.new), (0, &self.new)] {
@@ -50,15 +51,15 @@ impl Upgrade {
                 cluster.start(slot, program, home, None).await?;
                 cluster.wait_until_healthy(self.agents).await?;
             }
-            finalized = cluster.send(Method::POST, "/cluster/feature-level", json!({})).await?;
+            finalized = Some(cluster.call(SET_FEATURE_LEVEL.call().body(&NewFeatureLevel { level: None })).await?);
             Ok(())
         })
         .await?;
         // The old build must refuse the data only if finalizing made an irreversible change.
-        if finalized["irreversible"][0].is_string() {
+        if finalized.as_ref().is_some_and(|level| !level.irreversible.is_empty()) {
             result["old_build_says"] = refusal_message(&self.old, cluster.stop(2).await?.path()).await?.into();
         }
-        result["finalized"] = finalized;
+        result["finalized"] = json!(finalized);
         Ok(result)
     }
 }
@@ -83,8 +84,7 @@ impl Replace {
                 cluster.join(new, &self.program).await?;
                 cluster.stop(old).await?;
                 members.set(members.get().map(|slot| if slot == old { new } else { slot }));
-                let member = format!("/cluster/members/{}", old + 1);
-                cluster.send(Method::DELETE, &member, Value::Null).await?;
+                cluster.call(REMOVE_MEMBER.at([&(old + 1).to_string()])).await?;
                 cluster.wait_until_healthy(self.agents).await?;
             }
             Ok(())
@@ -112,8 +112,8 @@ async fn run_under_load(
     let took = SystemClock.elapsed(began_us);
     operator.write(members.get()).await?;
     cluster.wait_until_current(agents).await?;
-    let audit = cluster.get("/audit/verify").await?;
-    ensure!(audit["ok"] == true, "the audit chain is broken: {audit}");
+    let audit = cluster.call(VERIFY_AUDIT.call()).await?;
+    ensure!(audit.ok, "the audit chain is broken: {audit:?}");
     let after = fleet.stop().await;
     let refused = after.connects_refused - before.connects_refused;
     let offers = after.offers_applied - before.offers_applied;

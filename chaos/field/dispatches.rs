@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ampora_base::timestamp::parse_rfc3339;
-use ampora_test_kit::{Response, Stopwatch};
+use ampora_rest::OrOther;
+use ampora_rest::client::CallError;
+use ampora_rest::dispatches::{Delivery, DeliveryState, Dispatch, LIST_DISPATCHES, SHOW_DISPATCH};
+use ampora_test_kit::{Stopwatch, requests};
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
-use reqwest::Method;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -54,14 +55,13 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    fn record(&mut self, response: &Response) {
-        let text = |name: &str| response.body[name].as_str().unwrap_or_default().to_owned();
-        if response.is_success() {
-            self.accepted.push(text("id"));
-        } else if response.status != 0 && text("may_have_taken_effect") == "no" {
-            *self.refused.entry(text("code")).or_default() += 1;
-        } else {
-            self.unknown += 1;
+    fn record(&mut self, response: Result<Dispatch, CallError>) {
+        match response {
+            Ok(dispatch) => self.accepted.push(dispatch.summary.id),
+            Err(CallError::Refused(problem)) if problem.may_have_taken_effect == "no" => {
+                *self.refused.entry(problem.code).or_default() += 1;
+            }
+            Err(_) => self.unknown += 1,
         }
     }
 
@@ -74,9 +74,8 @@ impl Responses {
 }
 
 /// Asks the node in `slot` to restart an agent.
-pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> Response {
-    let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    operator.request(slot, Method::POST, "/dispatches", Some(&body)).await
+pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> Result<Dispatch, CallError> {
+    operator.call(slot, requests::restart(requests::one_agent(uid))).await
 }
 
 /// Requests that are sent at a steady rate until they are stopped.
@@ -127,11 +126,11 @@ async fn send_requests(
         let (operator, uid) = (operator.clone(), targets.next());
         calls.spawn(async move { restart(&operator, slot, &uid).await });
         while let Some(Ok(response)) = calls.try_join_next() {
-            responses.record(&response);
+            responses.record(response);
         }
     }
     while let Some(Ok(response)) = calls.join_next().await {
-        responses.record(&response);
+        responses.record(response);
     }
     responses
 }
@@ -151,22 +150,23 @@ pub(crate) struct DispatchResults {
 }
 
 impl DispatchResults {
-    fn record(&mut self, dispatch: &Value) {
-        let delivery = &dispatch["deliveries"][0];
-        match delivery["state"].as_str().unwrap_or_default() {
-            "succeeded" => {
+    fn record(&mut self, dispatch: Option<Dispatch>) {
+        let Some(delivery) = dispatch.and_then(|dispatch| dispatch.page.deliveries.into_iter().next()) else {
+            self.open += 1;
+            return;
+        };
+        let sent_ms = self.sent_ms.entry(delivery.owner_node.unwrap_or_default()).or_default();
+        sent_ms.extend(ms_since_queued(&delivery, delivery.sent_at.as_deref()));
+        match delivery.state {
+            OrOther::Known(DeliveryState::Succeeded) => {
                 self.succeeded += 1;
-                self.finished_ms.extend(ms_since_queued(delivery, "finished_at"));
+                self.finished_ms.extend(ms_since_queued(&delivery, delivery.finished_at.as_deref()));
             }
-            "failed" | "expired" | "cancelled" => {
-                let error = delivery["error"].as_str().unwrap_or("no error").to_owned();
-                *self.failed.entry(error).or_default() += 1;
+            OrOther::Known(DeliveryState::Failed | DeliveryState::Expired | DeliveryState::Cancelled) => {
+                *self.failed.entry(delivery.error.unwrap_or_else(|| "no error".to_owned())).or_default() += 1;
             }
-            _ => self.open += 1,
+            OrOther::Known(DeliveryState::Queued | DeliveryState::Sent) | OrOther::Other(_) => self.open += 1,
         }
-        let owner = delivery["owner_node"].as_u64().unwrap_or_default();
-        let sent_ms = self.sent_ms.entry(owner).or_default();
-        sent_ms.extend(ms_since_queued(delivery, "sent_at"));
     }
 
     /// Returns the sorted times from `queued_at` to `sent_at`, in milliseconds, for agents that the node in `slot` does
@@ -187,9 +187,9 @@ impl DispatchResults {
     }
 }
 
-fn ms_since_queued(delivery: &Value, end: &str) -> Option<i128> {
-    let at = |name: &str| parse_rfc3339(delivery[name].as_str()?).map(i128::from);
-    Some(at(end)? - at("queued_at")?)
+fn ms_since_queued(delivery: &Delivery, end: Option<&str>) -> Option<i128> {
+    let at = |time: &str| parse_rfc3339(time).map(i128::from);
+    Some(at(end?)? - at(&delivery.queued_at)?)
 }
 
 /// Returns a percentile.
@@ -202,15 +202,11 @@ pub(crate) fn percentile(sorted: &[i128], percent: usize) -> i128 {
 pub(crate) async fn results(operator: &Operator, slot: u64, ids: &[String]) -> DispatchResults {
     let began = Stopwatch::now();
     loop {
-        let fetch = |id: &String| {
-            let path = format!("/dispatches/{id}");
-            async move { operator.get(slot, &path).await.body }
-        };
-        let fetches: Vec<_> = ids.iter().map(fetch).collect();
+        let fetches: Vec<_> = ids.iter().map(|id| operator.call(slot, SHOW_DISPATCH.at([id]))).collect();
         let mut results = DispatchResults::default();
         let mut dispatches = stream::iter(fetches).buffer_unordered(PARALLEL_QUERIES);
         while let Some(dispatch) = dispatches.next().await {
-            results.record(&dispatch);
+            results.record(dispatch.ok());
         }
         if results.open == 0 || began.elapsed() > FINISH_TIMEOUT {
             results.finished_ms.sort_unstable();
@@ -230,23 +226,15 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    async fn read(operator: &Operator, slot: u64) -> Option<Self> {
+    async fn read(operator: &Operator, slot: u64) -> Result<Self, CallError> {
         let mut totals = Self::default();
-        let mut continuation = String::new();
-        loop {
-            let path = format!("/dispatches?limit=1000{continuation}");
-            let page = operator.get(slot, &path).await.body;
-            for dispatch in page["items"].as_array()? {
-                let count = |state: &str| dispatch["counts"][state].as_u64().unwrap_or_default();
-                totals.succeeded += count("succeeded");
-                totals.failed += count("failed") + count("expired") + count("cancelled");
-                totals.open += count("queued") + count("sent");
-            }
-            match page["continue"].as_str() {
-                Some(token) => continuation = format!("&continue={token}"),
-                None => return Some(totals),
-            }
+        let pages = operator.pages(slot, LIST_DISPATCHES.call()).await?;
+        for counts in pages.iter().flat_map(|page| &page.items).map(|dispatch| &dispatch.counts) {
+            totals.succeeded += u64::from(counts.succeeded);
+            totals.failed += u64::from(counts.failed + counts.expired + counts.cancelled);
+            totals.open += u64::from(counts.queued + counts.sent);
         }
+        Ok(totals)
     }
 
     /// Waits until all deliveries are finished and counts them.

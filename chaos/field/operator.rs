@@ -1,19 +1,28 @@
 //! A client of the REST API and the metrics, in the namespace of the agents.
+//!
+//! It never repeats a request by itself, so that the tests see every refusal and measure single requests.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_rest::cluster::Cluster;
-use ampora_test_kit::Response;
+use ampora_rest::client::{CallError, Client, Reply};
+use ampora_rest::cluster::{Cluster, SHOW_CLUSTER};
+use ampora_rest::endpoint::{Call, Request};
+use ampora_rest::groups::Group;
+use ampora_rest::paging::LIMIT_MAX;
+use ampora_rest::probes::METRICS;
+use ampora_test_kit::{client, requests};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
-use crate::lab;
+use crate::{NODES, lab};
 
 /// Time limit for a read.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a change. A proposal waits up to ten seconds for its outcome.
-pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the number of agents whose session is held by any node except `excluded_id`.
 pub(crate) fn owned_excluding(cluster: &Cluster, excluded_id: u64) -> usize {
@@ -25,69 +34,74 @@ pub(crate) fn owned(cluster: &Cluster) -> usize {
     owned_excluding(cluster, 0)
 }
 
+/// Returns the URL of a node's listener for operators.
+pub(crate) fn admin_url(slot: u64) -> String {
+    format!("http://{}:4321", lab::address(slot))
+}
+
 /// The client. Clones share its connections.
 #[derive(Clone)]
 pub(crate) struct Operator {
-    client: reqwest::Client,
+    /// A client for each slot.
+    clients: Arc<BTreeMap<u64, Client>>,
+    http: reqwest::Client,
     token: String,
 }
 
 impl Operator {
     /// Creates a client with the admin token of the first node.
     pub(crate) fn new(token: String) -> anyhow::Result<Self> {
-        let client = reqwest::Client::builder().no_proxy().build()?;
-        Ok(Self { client, token })
+        let clients = (1..=NODES).map(|slot| (slot, client(&admin_url(slot), &token))).collect();
+        Ok(Self { clients: Arc::new(clients), http: reqwest::Client::builder().no_proxy().build()?, token })
     }
 
-    /// Sends a request to a path below `/api/v1`.
-    pub(crate) async fn request(
-        &self,
-        slot: u64,
-        method: Method,
-        path: &str,
-        request_body: Option<&Value>,
-    ) -> Response {
-        let timeout = match method {
-            Method::GET => READ_TIMEOUT,
-            _ => CHANGE_TIMEOUT,
-        };
-        let url = format!("http://{}:4321/api/v1{path}", lab::address(slot));
-        let request = self.client.request(method, url).timeout(timeout);
-        let mut request = request.bearer_auth(&self.token);
-        if let Some(request_body) = request_body {
-            request = request.json(request_body);
-        }
-        let Ok(response) = request.send().await else {
-            return Response::default();
-        };
-        Response {
-            status: response.status().as_u16(),
-            headers: response.headers().clone(),
-            body: response.json().await.unwrap_or_default(),
-        }
+    async fn reply<R: DeserializeOwned, Q, B>(&self, slot: u64, call: Call<R, Q, B>) -> Result<Reply<R>, CallError> {
+        let is_change = call.request.method != Method::GET;
+        let limit = if is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
+        tokio::time::timeout(limit, self.clients[&slot].call_once(call, None)).await.unwrap_or_else(|_| {
+            Err(CallError::NoResponse {
+                url: admin_url(slot),
+                reason: format!("it took longer than {limit:?}"),
+                is_change,
+            })
+        })
     }
 
-    /// Reads a path.
-    pub(crate) async fn get(&self, slot: u64, path: &str) -> Response {
-        self.request(slot, Method::GET, path, None).await
+    /// Makes a call.
+    pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, slot: u64, call: Call<R, Q, B>) -> Result<R, CallError> {
+        Ok(self.reply(slot, call).await?.body)
+    }
+
+    /// Reads all pages of a list.
+    pub(crate) async fn pages<R: DeserializeOwned, Q>(&self, slot: u64, call: Call<R, Q>) -> Result<Vec<R>, CallError> {
+        let (mut pages, mut next) = (Vec::new(), Some(call.limit(LIMIT_MAX)));
+        while let Some(call) = next {
+            let reply = self.reply(slot, call.clone()).await?;
+            next = reply.continue_token().map(|token| call.after(token));
+            pages.push(reply.body);
+        }
+        Ok(pages)
     }
 
     /// Returns the cluster as reported by a node.
     pub(crate) async fn cluster(&self, slot: u64) -> Option<Cluster> {
-        serde_json::from_value(self.get(slot, "/cluster").await.body).ok()
+        self.call(slot, SHOW_CLUSTER.call()).await.ok()
     }
 
     /// Makes a minimal change: creates a group without members.
-    pub(crate) async fn write(&self, slot: u64, group: &str) -> Response {
-        let body = json!({"selector": "missing=here"});
-        let path = format!("/groups/{group}");
-        self.request(slot, Method::PUT, &path, Some(&body)).await
+    pub(crate) async fn write(&self, slot: u64, group: &str) -> Result<Group, CallError> {
+        self.call(slot, requests::put_empty_group(group)).await
+    }
+
+    /// Sends a `GET` whose headers or text are of interest.
+    pub(crate) async fn fetch(&self, slot: u64, request: &Request) -> reqwest::Result<reqwest::Response> {
+        let url = format!("{}{}", admin_url(slot), request.target());
+        self.http.get(url).bearer_auth(&self.token).timeout(READ_TIMEOUT).send().await
     }
 
     /// Returns the metrics of a node, or an empty text if it does not respond.
     pub(crate) async fn metrics(&self, slot: u64) -> String {
-        let url = format!("http://{}:4321/metrics", lab::address(slot));
-        match self.client.get(url).timeout(READ_TIMEOUT).send().await {
+        match self.fetch(slot, &METRICS.call().request).await {
             Ok(response) => response.text().await.unwrap_or_default(),
             Err(_) => String::new(),
         }

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_rest::cluster::{Cluster, NodeRole};
+use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_simulate::SimulatedFleet;
-use ampora_test_kit::{Node, Signal, Stopwatch};
+use ampora_test_kit::{Node, Signal, Stopwatch, requests};
 use anyhow::Context;
-use reqwest::Method;
-use serde_json::json;
 
 use crate::dispatches::Targets;
 use crate::operator::{Operator, owned};
@@ -20,9 +19,6 @@ use crate::{Arguments, crowds, node};
 
 /// Maximum time to wait for the cluster to reach an expected state on its own.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
-
-/// Page size for lists.
-const PAGE: usize = 1000;
 
 /// The test environment.
 pub(crate) struct Testbed {
@@ -61,11 +57,8 @@ impl Testbed {
             watch: None,
             peaks: PeakCounts::default(),
         };
-        let body = json!({"uses": 3, "ttl_seconds": 7200});
-        let path = "/cluster/join-tokens";
-        let created = testbed.operator.request(1, Method::POST, path, Some(&body));
-        let token = created.await.body["token"].as_str().map(str::to_owned);
-        testbed.join_token = Some(token.context("no join token")?);
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(3), ttl_seconds: Some(7200) });
+        testbed.join_token = Some(testbed.operator.call(1, create).await?.token.context("no join token")?);
         testbed.start(2).await?;
         testbed.start(3).await?;
         testbed
@@ -213,19 +206,8 @@ impl Testbed {
 
     /// Returns the instance UIDs of all agents that match a selector.
     pub(crate) async fn uids(&self, selector: &str) -> anyhow::Result<Vec<String>> {
-        let mut uids = Vec::new();
-        let mut continuation = String::new();
-        loop {
-            let path = format!("/agents?limit={PAGE}&selector={selector}{continuation}");
-            let page = self.operator.get(1, &path).await.body;
-            let items = page["items"].as_array().context("no agent list")?;
-            let found = items.iter().filter_map(|item| item["instance_uid"].as_str());
-            uids.extend(found.map(str::to_owned));
-            match page["continue"].as_str() {
-                Some(token) => continuation = format!("&continue={token}"),
-                None => return Ok(uids),
-            }
-        }
+        let pages = self.operator.pages(1, requests::select_agents(selector)).await?;
+        Ok(pages.iter().flat_map(|page| &page.items).map(|agent| agent.instance_uid.to_string()).collect())
     }
 
     /// Stops the monitor and records its result.

@@ -171,6 +171,35 @@ impl<R, Q, B> Call<R, Q, B> {
         self
     }
 
+    /// Addresses another region, or all regions with `*`.
+    #[must_use]
+    pub fn in_region(self, region: &str) -> Self {
+        self.with("region", region)
+    }
+
+    /// Makes a read include every change that was acknowledged before it.
+    #[must_use]
+    pub fn consistent(self) -> Self {
+        self.with("consistent", "true")
+    }
+
+    /// Sets the number of items on a page of a list.
+    #[must_use]
+    pub fn limit(self, items: usize) -> Self {
+        self.with("limit", &items.to_string())
+    }
+
+    /// Asks for the page of a list that follows the page with this `continue` token.
+    #[must_use]
+    pub fn after(self, token: &str) -> Self {
+        self.with("continue", token)
+    }
+
+    fn with(mut self, name: &str, value: &str) -> Self {
+        self.request.set(name, Some(value.to_owned()));
+        self
+    }
+
     /// Expects another type of response, which a parameter such as `dry_run` selects.
     pub fn returning<Other>(self) -> Call<Other, Q, B> {
         Call::from(self.request)

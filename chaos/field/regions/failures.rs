@@ -7,14 +7,21 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::time::Clock;
+use ampora_rest::agents::ConfigCondition;
+use ampora_rest::client::CallError;
+use ampora_rest::groups::LIST_GROUPS;
+use ampora_rest::problem::Code;
+use ampora_rest::regions::{ADD_REGION, Grant, RegionState};
+use ampora_rest::rollout_plans::{NewRollout, NewStage};
+use ampora_rest::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState, SHOW_ROLLOUT, START_ROLLOUT};
+use ampora_rest::summary::{FleetSummary, SHOW_SUMMARY};
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::Stopwatch;
-use anyhow::{Context, ensure};
+use ampora_test_kit::requests::{self, create_version, stage};
+use anyhow::ensure;
 use futures_util::future::try_join_all;
-use reqwest::Method;
-use serde_json::{Value, json};
 
-use super::{Region, items, named, replacement};
+use super::{Region, replacement};
 use crate::node;
 use crate::report::Report;
 use crate::wait::seconds;
@@ -50,7 +57,7 @@ struct Crowd {
 /// Runs all scenarios.
 pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Result<()> {
     let (us, ap) = (Region::start(home, "us", US).await?, Region::start(home, "ap", AP).await?);
-    ap.invite(&us, "read").await?;
+    ap.invite(&us, Grant::Read).await?;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let before = lab::bytes_between_nodes()?;
     tokio::time::sleep(IDLE).await;
@@ -64,14 +71,14 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
     eu.join(EU[1]).await?;
     eu.join(EU[2]).await?;
     eu.until_three_voters().await?;
-    let acceptance = eu.invite(&us, "rollouts").await?;
-    us.invite(&eu, "read").await?;
-    let second_use = ap.operator.request(AP, Method::POST, "/regions", Some(&acceptance)).await.body;
+    let acceptance = eu.invite(&us, Grant::Rollouts).await?;
+    us.invite(&eu, Grant::Read).await?;
+    let second_use = ap.call(ADD_REGION.call().body(&acceptance)).await.err();
     report.require(
         "an invitation used twice",
-        &second_use["detail"].to_string(),
+        &second_use.as_ref().map_or_else(|| "accepted".to_owned(), CallError::to_string),
         "refused",
-        second_use["code"] == "invitation_refused",
+        matches!(&second_use, Some(CallError::Refused(problem)) if problem.is(Code::InvitationRefused)),
     );
 
     let crowds =
@@ -85,8 +92,9 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
     replacement::restore(&mut world).await
 }
 
-async fn upload(region: &Region, name: &str, text: &str) -> anyhow::Result<Value> {
-    region.change(Method::POST, &format!("/configurations/{name}/versions"), json!({"files": [{"body": text}]})).await
+/// Returns the number of agents that run their desired configuration.
+fn current(summary: &FleetSummary) -> usize {
+    summary.config.get(ConfigCondition::Current.as_str()).copied().unwrap_or_default()
 }
 
 /// Connects agents and gives them a configuration.
@@ -97,11 +105,10 @@ async fn populate(region: &Region, slots: &[u64]) -> anyhow::Result<Crowd> {
         ..crowds::plan(slots, AGENTS, 100, "crowd", region.slot())?
     };
     let fleet = SimulatedFleet::start(plan).await?;
-    region.until("/summary", |summary| summary["agents"]["healthy"] == AGENTS).await?;
-    upload(region, "base", "a: 1").await?;
-    let group = json!({"selector": "*", "configuration": {"name": "base"}, "pace": "all-at-once"});
-    region.change(Method::PUT, "/groups/all", group).await?;
-    region.until("/summary", |summary| summary["config"]["current"] == AGENTS).await?;
+    region.until(SHOW_SUMMARY.call(), |summary| summary.agents.healthy == AGENTS).await?;
+    region.change(create_version("base", "a: 1")).await?;
+    region.change(requests::put_group("all", &requests::assigning_at_once("base", "*"))).await?;
+    region.until(SHOW_SUMMARY.call(), |summary| current(summary) == AGENTS).await?;
     Ok(Crowd { region: region.name, lost: 0, offers: fleet.summary().offers_applied, fleet })
 }
 
@@ -111,8 +118,8 @@ impl World<'_> {
     /// Only the agents of the region `stopped` may have reconnected, because their own nodes were stopped.
     pub(super) async fn check_agents(&mut self, after: &str, stopped: Option<&str>) -> anyhow::Result<()> {
         let is_complete =
-            |summary: &Value| summary["agents"]["healthy"] == 3 * AGENTS && summary["config"]["current"] == 3 * AGENTS;
-        self.us.until("/summary?region=*", is_complete).await?;
+            |summary: &FleetSummary| summary.agents.healthy == 3 * AGENTS && current(summary) == 3 * AGENTS;
+        self.us.until(SHOW_SUMMARY.call().in_region("*"), is_complete).await?;
         let (mut lost, mut offers) = (0, 0);
         for crowd in &mut self.crowds {
             let now = crowd.fleet.summary();
@@ -131,29 +138,28 @@ impl World<'_> {
     /// region as incomplete.
     async fn check_partial(&mut self, during: &str, missing: &str) {
         let began = Stopwatch::now();
-        let list = self.us.get("/agents?region=*&limit=1000").await;
-        let (listed, incomplete) = (items(&list, "items").len(), &list["incomplete"][0]);
-        let result = format!(
-            "{listed} agents in {}; {}: {}",
-            seconds(began.elapsed()),
-            incomplete["region"],
-            incomplete["reason"]
-        );
-        let holds = listed == 2 * AGENTS && incomplete["region"] == missing && incomplete["since"].is_string();
+        let (result, holds) = match self.us.call(requests::list_agents().in_region("*").limit(1000)).await {
+            Ok(list) => {
+                let (listed, incomplete) = (list.items.len(), list.incomplete.iter().flatten().next());
+                let reason = incomplete.map(|first| format!("; {}: {}", first.region, first.reason));
+                let result = format!("{listed} agents in {}{}", seconds(began.elapsed()), reason.unwrap_or_default());
+                (result, listed == 2 * AGENTS && incomplete.is_some_and(|first| &*first.region == missing))
+            }
+            Err(error) => (error.to_string(), false),
+        };
         self.report.require(&format!("merged list {during}"), &result, "the others, and the reason", holds);
     }
 
     /// Leaves `us` only one reachable node of `eu`, first one and then another, so that `us` must switch nodes at least
     /// once.
     async fn cut_all_but_one_node(&mut self) -> anyhow::Result<()> {
-        let since = async || named(&self.us.get("/regions").await, "eu")["since"].clone();
-        let before = since().await;
+        let before = self.us.view_of("eu").await?.since;
         for cut in EU.windows(2) {
             lab::cut(&[(US, cut[0]), (US, cut[1])])?;
-            self.us.until("/groups?region=eu", |list| items(list, "items").len() == 1).await?;
+            self.us.until(LIST_GROUPS.call().in_region("eu"), |list| list.items.len() == 1).await?;
             lab::heal()?;
         }
-        let is_same = since().await == before;
+        let is_same = self.us.view_of("eu").await?.since == before;
         self.report.require(
             "two of three nodes of a region cut off",
             if is_same { "no outage" } else { "an outage" },
@@ -166,7 +172,7 @@ impl World<'_> {
     async fn slow_link(&mut self) -> anyhow::Result<()> {
         lab::throttle(AP, US)?;
         self.check_partial("over a link of 64 kbit/s", "ap").await;
-        self.us.until("/groups?region=ap", |list| items(list, "items").len() == 1).await?;
+        self.us.until(LIST_GROUPS.call().in_region("ap"), |list| list.items.len() == 1).await?;
         lab::unthrottle(AP)?;
         self.check_agents("a slow link", None).await
     }
@@ -174,33 +180,38 @@ impl World<'_> {
     /// Starts a bad and a good rollout from `us`, and right after each start cuts the link between `us` and `eu` in one
     /// direction.
     async fn cut_during_rollouts(&mut self) -> anyhow::Result<()> {
-        self.eu.until("/rollouts?state=open", |list| list["items"] == json!([])).await?;
+        let open = RolloutListQuery { state: Some(OPEN.to_owned()), ..RolloutListQuery::default() };
+        self.eu.until(LIST_ROLLOUTS.call().query(&open), |list| list.items.is_empty()).await?;
         for (direction, cut, text, end) in [
-            ("us to eu", EU.map(|node| (US, node)), "a: simulate-bad", "rolled_back"),
-            ("eu to us", EU.map(|node| (node, US)), "a: 2", "succeeded"),
+            ("us to eu", EU.map(|node| (US, node)), "a: simulate-bad", RolloutState::RolledBack),
+            ("eu to us", EU.map(|node| (node, US)), "a: 2", RolloutState::Succeeded),
         ] {
-            upload(&self.us, "edge", text).await?;
-            let stages = json!([{"percent": 20, "soak_seconds": 3}, {"percent": 100}]);
-            let body = json!({"region": "eu", "group": "all", "configuration": {"name": "edge"}, "stages": stages, "start_at": rfc3339(SystemClock.wall_ms() + 4_000), "max_affected": AGENTS});
-            let started = self.us.change(Method::POST, "/rollouts", body).await?;
+            self.us.change(create_version("edge", text)).await?;
+            let plan = NewRollout {
+                region: Some("eu".to_owned()),
+                stages: Some(vec![NewStage { soak_seconds: Some(3), ..stage(20) }, stage(100)]),
+                start_at: Some(rfc3339(SystemClock.wall_ms() + 4_000)),
+                max_affected: Some(AGENTS),
+                ..NewRollout::new("all".to_owned(), requests::version("edge", None))
+            };
+            let show = SHOW_ROLLOUT.at([&self.us.change(START_ROLLOUT.call().body(&plan)).await?.id]);
             lab::cut(&cut)?;
-            let path = format!("/rollouts/{}", started["id"].as_str().context("the rollout has no ID")?);
-            ensure!(self.eu.get(&path).await["ended_at"].is_null(), "the rollout ended before the cut");
+            ensure!(self.eu.call(show.clone()).await?.ended_at.is_none(), "the rollout ended before the cut");
             let began = Stopwatch::now();
             self.check_partial(&format!("right after a cut from {direction}"), "eu").await;
-            self.us.wait_for_region_state("eu", "unreachable").await?;
+            self.us.wait_for_region_state("eu", RegionState::Unreachable).await?;
             self.report.record(&format!("a cut from {direction} is shown after"), &seconds(began.elapsed()));
             self.check_partial("once the cut is known", "eu").await;
-            self.eu.until(&path, |rollout| rollout["ended_at"].is_string()).await?;
-            let state = self.eu.get(&path).await["state"].take();
+            self.eu.until(show.clone(), |rollout| rollout.ended_at.is_some()).await?;
+            let state = self.eu.call(show).await?.state;
             self.report.require(
                 &format!("a rollout of `{text}` from us, during the cut"),
-                &state.to_string(),
-                end,
+                state.as_str(),
+                end.as_str(),
                 state == end,
             );
             lab::heal()?;
-            let took = self.us.wait_for_region_state("eu", "reachable").await?;
+            let took = self.us.wait_for_region_state("eu", RegionState::Reachable).await?;
             self.report.record("the end of the cut is shown after", &seconds(took));
         }
         let eu = &mut self.crowds[0];
@@ -217,11 +228,11 @@ impl World<'_> {
 
     async fn kill_region(&mut self) -> anyhow::Result<()> {
         self.eu.nodes.clear();
-        let took = self.us.wait_for_region_state("eu", "unreachable").await?;
+        let took = self.us.wait_for_region_state("eu", RegionState::Unreachable).await?;
         self.report.record("a killed region is shown after", &seconds(took));
         self.check_partial("without a killed region", "eu").await;
         for region in [&self.us, &self.ap] {
-            upload(region, "meanwhile", "a: 1").await?;
+            region.change(create_version("meanwhile", "a: 1")).await?;
         }
         let nodes = try_join_all(EU.map(|slot| node::start(&self.eu.home, slot, None))).await?;
         self.eu.nodes.extend(EU.into_iter().zip(nodes));

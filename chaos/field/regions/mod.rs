@@ -6,13 +6,20 @@ mod paging;
 mod replacement;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ampora_test_kit::{Node, Stopwatch};
-use anyhow::{Context, ensure};
-use reqwest::Method;
-use serde_json::{Value, json};
+use ampora_rest::client::CallError;
+use ampora_rest::cluster::{NodeRole, SHOW_CLUSTER};
+use ampora_rest::endpoint::Call;
+use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_rest::regions::{
+    self, ADD_REGION, Grant, INVITE_REGION, LIST_REGIONS, NewInvitation, NewRegion, RegionState,
+};
+use ampora_test_kit::{Node, Stopwatch, requests};
+use anyhow::Context;
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::failures::independence;
 pub(crate) use self::paging::merged_pages;
@@ -46,65 +53,80 @@ impl Region {
         self.nodes.keys().next_back().copied().unwrap_or_default()
     }
 
-    async fn get(&self, path: &str) -> Value {
-        self.operator.get(self.slot(), path).await.body
+    async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> Result<R, CallError> {
+        self.operator.call(self.slot(), call).await
     }
 
     /// Makes a change that must succeed. Retries the request while the response status is 503.
-    async fn change(&self, method: Method, path: &str, body: Value) -> anyhow::Result<Value> {
-        let send = async || {
-            let response = self.operator.request(self.slot(), method.clone(), path, Some(&body)).await;
-            (response.status != 503).then_some(response)
+    async fn change<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
+        let send = async || match self.call(call.clone()).await {
+            Err(CallError::Refused(problem)) if problem.status == 503 => None,
+            outcome => Some(outcome),
         };
-        let response = until(path, WAIT_LIMIT, send).await?;
-        ensure!(response.is_success(), "{} {path}: {}", self.name, response.body);
-        Ok(response.body)
+        let what = format!("{} {}", self.name, call.request.target());
+        until(&what, WAIT_LIMIT, send).await?.context(what)
     }
 
-    /// Waits until the response to `GET path` satisfies `condition`. Returns how long that took.
-    async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) -> anyhow::Result<Duration> {
-        let (began, mut last) = (Stopwatch::now(), Value::Null);
-        let reached = until(path, 3 * WAIT_LIMIT, async || {
-            last = self.get(path).await;
-            condition(&last).then_some(())
+    /// Repeats a read until its response satisfies `condition`. Returns how long that took.
+    async fn until<R: DeserializeOwned + Debug, Q>(
+        &self,
+        call: Call<R, Q>,
+        condition: impl Fn(&R) -> bool,
+    ) -> anyhow::Result<Duration> {
+        let (began, what, mut last) = (Stopwatch::now(), call.request.target(), None);
+        let reached = until(&what, 3 * WAIT_LIMIT, async || {
+            last.insert(self.call(call.clone()).await).as_ref().is_ok_and(&condition).then_some(())
         });
-        reached.await.with_context(|| format!("{} answered {last}", self.name))?;
+        reached.await.with_context(|| format!("{} answered {last:?}", self.name))?;
         Ok(began.elapsed())
     }
 
-    async fn wait_for_region_state(&self, other: &str, state: &str) -> anyhow::Result<Duration> {
-        self.until("/regions", |list| named(list, other)["state"] == state).await
+    /// Returns the region `other` as this cluster sees it.
+    async fn view_of(&self, other: &str) -> anyhow::Result<regions::Region> {
+        let list = self.call(LIST_REGIONS.call()).await?;
+        list.items.into_iter().find(|region| &*region.name == other).context("no such region")
+    }
+
+    /// Waits until this cluster's view of the region `other` satisfies `condition`. Returns how long that took.
+    async fn until_view_of(
+        &self,
+        other: &str,
+        condition: impl Fn(&regions::Region) -> bool,
+    ) -> anyhow::Result<Duration> {
+        self.until(LIST_REGIONS.call(), |list| {
+            list.items.iter().any(|region| &*region.name == other && condition(region))
+        })
+        .await
+    }
+
+    async fn wait_for_region_state(&self, other: &str, state: RegionState) -> anyhow::Result<Duration> {
+        self.until_view_of(other, |region| region.state == state).await
+    }
+
+    async fn join_token(&self) -> anyhow::Result<String> {
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: None, ttl_seconds: None });
+        self.change(create).await?.token.context("no join token")
     }
 
     async fn join(&mut self, slot: u64) -> anyhow::Result<()> {
-        let created = self.change(Method::POST, "/cluster/join-tokens", json!({})).await?;
-        let node = node::start(&self.home, slot, created["token"].as_str()).await?;
+        let node = node::start(&self.home, slot, Some(&self.join_token().await?)).await?;
         self.nodes.insert(slot, node);
         Ok(())
     }
 
     async fn until_three_voters(&self) -> anyhow::Result<Duration> {
-        self.until("/cluster", |cluster| {
-            items(cluster, "nodes").iter().filter(|node| node["role"] == "voter" && node["live"] == true).count() == 3
+        self.until(SHOW_CLUSTER.call(), |cluster| {
+            cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         })
         .await
     }
 
     /// Invites `other` to call this cluster. Returns the request with which `other` accepted the invitation.
-    async fn invite(&self, other: &Self, grant: &str) -> anyhow::Result<Value> {
-        let invitation = json!({"name": other.name, "grant": grant});
-        let created = self.change(Method::POST, "/regions/invitations", invitation).await?;
-        let acceptance = json!({"name": self.name, "token": created["token"]});
-        other.change(Method::POST, "/regions", acceptance.clone()).await?;
+    async fn invite(&self, other: &Self, grant: Grant) -> anyhow::Result<NewRegion> {
+        let invitation = NewInvitation { grant: Some(grant), ..requests::invitation(other.name) };
+        let created = self.change(INVITE_REGION.call().body(&invitation)).await?;
+        let acceptance = NewRegion { name: self.name.into(), token: created.token.context("no token")? };
+        other.change(ADD_REGION.call().body(&acceptance)).await?;
         Ok(acceptance)
     }
-}
-
-fn items<'a>(response: &'a Value, field: &str) -> &'a [Value] {
-    response[field].as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Returns the item of a list with this name, or null.
-fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
-    items(list, "items").iter().find(|item| item["name"] == name).unwrap_or(&Value::Null)
 }

@@ -5,11 +5,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_rest::agents::{AgentListQuery, AgentRowList};
+use ampora_rest::endpoint::Call;
+use ampora_rest::regions::Grant;
+use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_simulate::{SimulatedFleet, SimulationPlan};
 use ampora_test_kit::Stopwatch;
+use ampora_test_kit::requests::list_rows;
 use anyhow::ensure;
 
-use super::{Region, items};
+use super::Region;
 use crate::report::{Report, note};
 use crate::testbed::WAIT_LIMIT;
 use crate::wait::{seconds, until};
@@ -32,10 +37,10 @@ pub(crate) async fn merged_pages(home: &Path, arguments: &Arguments, report: &mu
             ..crowds::plan(&[slot], per_region, arguments.rate.div_ceil(AGENTS_PER_SOCKET.into()), "crowd", slot)?
         };
         fleets.push(SimulatedFleet::start(plan).await?);
-        let took = region.until("/summary", |summary| summary["agents"]["total"] == per_region).await?;
+        let took = region.until(SHOW_SUMMARY.call(), |summary| summary.agents.total == per_region).await?;
         note(&format!("{name} has {per_region} agents after {}", seconds(took)));
         if let Some(first) = regions.first() {
-            region.invite(first, "read").await?;
+            region.invite(first, Grant::Read).await?;
         }
         regions.push(region);
     }
@@ -52,8 +57,8 @@ pub(crate) async fn merged_pages(home: &Path, arguments: &Arguments, report: &mu
         holds,
     );
     for sort in ["uid", "state"] {
-        let path = format!("/agents?fields=row&sort={sort}");
-        let (one, five) = (p95(reader, &path).await?, p95(reader, &format!("{path}&region=*")).await?);
+        let call = list_rows().query(&AgentListQuery { sort: Some(sort.to_owned()), ..AgentListQuery::default() });
+        let (one, five) = (p95(reader, call.clone()).await?, p95(reader, call.in_region("*")).await?);
         report.record(
             &format!("p95 of the first 100 rows by {sort}"),
             &format!("{one:.1?} for one cluster, {five:.1?} for five"),
@@ -64,27 +69,25 @@ pub(crate) async fn merged_pages(home: &Path, arguments: &Arguments, report: &mu
 
 /// Returns the uid and the region of every agent. A page is requested again if any region failed to contribute to it.
 async fn read_all(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
-    let (mut rows, mut continuation) = (Vec::new(), String::new());
-    loop {
-        let path = format!("/agents?region=*&fields=row&limit={limit}{continuation}");
-        let is_complete = |page: &serde_json::Value| page["incomplete"].as_array().is_some_and(Vec::is_empty);
-        let page = until(&path, WAIT_LIMIT, async || Some(reader.get(&path).await).filter(is_complete)).await?;
-        rows.extend(items(&page, "items").iter().map(|row| format!("{} {}", row["instance_uid"], row["region"])));
-        match page["continue"].as_str() {
-            Some(token) => continuation = format!("&continue={token}"),
-            None => return Ok(rows),
-        }
+    let (mut rows, mut next) = (Vec::new(), Some(list_rows().in_region("*").limit(limit)));
+    while let Some(call) = next {
+        let is_complete = |page: &AgentRowList| page.incomplete.as_ref().is_some_and(Vec::is_empty);
+        let read = async || reader.call(call.clone()).await.ok().filter(is_complete);
+        let page = until("a page from all regions", WAIT_LIMIT, read).await?;
+        rows.extend(page.items.iter().map(|row| format!("{} {:?}", row.instance_uid, row.region)));
+        next = page.r#continue.map(|token| call.after(&token));
     }
+    Ok(rows)
 }
 
-async fn p95(reader: &Region, path: &str) -> anyhow::Result<Duration> {
+async fn p95(reader: &Region, call: Call<AgentRowList, AgentListQuery>) -> anyhow::Result<Duration> {
     let mut times = Vec::new();
     for _ in 0..SAMPLES {
         let began = Stopwatch::now();
-        let page = reader.get(path).await;
+        let page = reader.call(call.clone()).await?;
         times.push(began.elapsed());
-        let is_complete = items(&page, "incomplete").is_empty();
-        ensure!(is_complete && !items(&page, "items").is_empty(), "{path}: {page}");
+        let is_complete = page.incomplete.as_ref().is_none_or(Vec::is_empty);
+        ensure!(is_complete && !page.items.is_empty(), "{}: {page:?}", call.request.target());
     }
     times.sort();
     Ok(times[SAMPLES * 95 / 100 - 1])

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ampora_test_kit::Stopwatch;
-use anyhow::{Context, ensure};
+use ampora_test_kit::{Stopwatch, requests};
+use anyhow::Context;
 
 use crate::dispatches;
 use crate::operator::owned_excluding;
@@ -39,10 +39,7 @@ pub(crate) async fn kill_follower(testbed: &mut Testbed) -> anyhow::Result<()> {
     let took = began.elapsed();
     let mut ids = Vec::new();
     for uid in &sampled_uids {
-        let response = dispatches::restart(&testbed.operator, other, uid).await;
-        ensure!(response.is_success(), "{response:?}");
-        let id = response.body["id"].as_str().context("the dispatch has no ID")?;
-        ids.push(id.to_owned());
+        ids.push(dispatches::restart(&testbed.operator, other, uid).await?.summary.id);
     }
     until("finished restarts", WAIT_LIMIT, async || {
         let results = dispatches::results(&testbed.operator, other, &ids).await;
@@ -70,11 +67,9 @@ async fn count_owned_by(testbed: &Testbed, queried_slot: u64, owner: u64) -> any
 
 /// Returns some agents of a node.
 async fn sample_agents_of(testbed: &Testbed, queried_slot: u64, owner: u64) -> anyhow::Result<Vec<String>> {
-    let page = testbed.operator.get(queried_slot, "/agents?limit=1000").await.body;
-    let items = page["items"].as_array().context("no agent list")?;
-    let owned_items = items.iter().filter(|item| item["owner_node"] == owner);
-    let uids = owned_items.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
-    Ok(uids.take(RESTARTED_AGENTS).collect())
+    let page = testbed.operator.call(queried_slot, requests::list_agents().limit(1000)).await?;
+    let owned = page.items.iter().filter(|agent| agent.owner_node == Some(owner));
+    Ok(owned.map(|agent| agent.instance_uid.to_string()).take(RESTARTED_AGENTS).collect())
 }
 
 fn require_none_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale: u64) {
@@ -99,11 +94,7 @@ pub(crate) async fn kill_leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         testbed.kill(leader)?;
         let began = Stopwatch::now();
         let group = format!("killed-{round}");
-        until("a write", WAIT_LIMIT, async || {
-            let response = testbed.operator.write(other, &group).await;
-            response.is_success().then_some(())
-        })
-        .await?;
+        until("a write", WAIT_LIMIT, async || testbed.operator.write(other, &group).await.ok()).await?;
         writes.push(began.elapsed());
         testbed
             .wait_for_cluster(other, "the others own every agent", |seen| owned_excluding(seen, leader) == agent_count)

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use ampora_test_kit::{Response, Stopwatch};
+use ampora_rest::client::CallError;
+use ampora_rest::groups::{Group, LIST_GROUPS};
+use ampora_test_kit::{Stopwatch, requests};
 use anyhow::Context;
-use reqwest::Method;
-use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::crowds::{self, WITNESS_SELECTOR, WITNESSES};
@@ -82,21 +82,10 @@ pub(crate) async fn run_all(testbed: &mut Testbed) -> anyhow::Result<()> {
 
 /// Assigns a configuration to the witnesses, the agents that connect to one node only.
 async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> {
-    let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
-    let body = json!({"files": files});
-    let path = "/configurations/witness/versions";
-    let call_api = |method, path, body| async move {
-        let response = testbed.operator.request(slot, method, path, Some(body)).await;
-        anyhow::ensure!(response.is_success(), "{response:?}");
-        Ok(response.body)
-    };
-    let created = call_api(Method::POST, path, &body).await?;
-    let body = json!({
-        "selector": WITNESS_SELECTOR,
-        "configuration": {"name": "witness", "version": created["version"]},
-        "pace": "all-at-once",
-    });
-    call_api(Method::PUT, "/groups/witness", &body).await.map(drop)
+    testbed.operator.call(slot, requests::create_version("witness", text)).await?;
+    let group = requests::assigning_at_once("witness", WITNESS_SELECTOR);
+    testbed.operator.call(slot, requests::put_group("witness", &group)).await?;
+    Ok(())
 }
 
 /// Returns the counters of a node's original witnesses, excluding those that connected during a partition.
@@ -201,7 +190,7 @@ async fn measure_first_write(
                 calls.spawn(async move { (number, operator.write(majority_slot, &group).await) });
             }
             Some(Ok((number, response))) = calls.join_next() => {
-                if response.is_success() {
+                if response.is_ok() {
                     accepted.get_or_insert(began.elapsed());
                 }
                 if number == 0 {
@@ -241,18 +230,19 @@ async fn check_old_leader(
     testbed.witnesses.push((leader, late));
     assign(testbed, majority_slot, &format!("turn: {round}\n")).await?;
     let refused = testbed.operator.write(leader, "never").await;
-    let read = testbed.operator.get(leader, "/groups").await;
+    let read = testbed.operator.fetch(leader, &LIST_GROUPS.call().request).await;
     tokio::time::sleep(OBSERVE_AFTER_LEASE_LOSS).await;
     let after = witness_counts(testbed, leader);
     let offers_after: u64 = others.iter().map(|slot| witness_counts(testbed, *slot).offers).sum();
     let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
     let newcomers = newcomers.context("no late agents")?;
-    let is_stale = read.headers.contains_key("ampora-stale");
+    let is_stale = read.is_ok_and(|response| response.headers().contains_key("ampora-stale"));
+    let is_refused = matches!(&refused, Err(CallError::Refused(problem)) if problem.status == 503 && problem.may_have_taken_effect == "no");
     testbed.report.require(
         &format!("{}: the old leader rejects a change; marks a read as stale", cut.name),
         &format!("{}; {is_stale}", describe(&refused)),
         "503, retryable, without effect; true",
-        refused.status == 503 && refused.body["may_have_taken_effect"] == "no" && is_stale,
+        is_refused && is_stale,
     );
     let replies = after.replies - before.replies;
     let offers = after.offers - before.offers + newcomers.offers_applied;
@@ -275,9 +265,12 @@ async fn check_old_leader(
     Ok(after)
 }
 
-fn describe(response: &Response) -> String {
-    let text = |name: &str| response.body[name].as_str().unwrap_or("nothing").to_owned();
-    format!("{} {} ({})", response.status, text("code"), text("detail"))
+fn describe(response: &Result<Group, CallError>) -> String {
+    match response {
+        Ok(_) => "accepted".to_owned(),
+        Err(CallError::Refused(problem)) => format!("{} {} ({})", problem.status, problem.code, problem.detail),
+        Err(error) => error.to_string(),
+    }
 }
 
 /// Drops packets between all nodes at random.
@@ -297,7 +290,7 @@ pub(crate) async fn drop_random_packets(testbed: &mut Testbed) -> anyhow::Result
     while began.elapsed() < duration {
         let group = format!("lossy-{attempts}");
         attempts += 1;
-        writes += usize::from(testbed.operator.write(1, &group).await.is_success());
+        writes += usize::from(testbed.operator.write(1, &group).await.is_ok());
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     lab::heal()?;

@@ -40,7 +40,7 @@ pub struct HistoryList {
 }
 
 /// An event in an agent's history.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryItem {
     pub at: String,
     /// The node that the agent was connected to.

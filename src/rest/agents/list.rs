@@ -94,8 +94,17 @@ pub struct FullAgentList {
     pub incomplete: Option<Vec<MissingRegion>>,
 }
 
+/// An [`AgentPage`] as a client reads it if it has set `fields=row`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct AgentRowList {
+    pub items: Vec<AgentRow>,
+    pub r#continue: Option<String>,
+    pub total: Option<usize>,
+    pub incomplete: Option<Vec<MissingRegion>>,
+}
+
 /// An agent as a row of a table.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AgentRow {
     #[schema(value_type = String, format = "uuid")]
@@ -125,7 +134,7 @@ pub struct AgentRow {
 }
 
 /// The health that an agent reports, redacted.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowHealth {
     pub healthy: bool,
     pub status: Arc<str>,
@@ -135,7 +144,7 @@ pub struct RowHealth {
 }
 
 /// The configuration that an agent should run.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowConfig {
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,

@@ -21,6 +21,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit of a request. It allows for the 10 s that a node waits for a commit, plus a large upload on a slow
 /// link.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an unused connection is kept. A node closes it after ten seconds, which could break a request.
+const POOL_IDLE: Duration = Duration::from_secs(5);
 /// Total time limit of a download. A stalled download fails after [`CALL_TIMEOUT`].
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum response size. A page of 1000 agents takes 8 MiB, and an agent's report of 10 MiB may be three times as
@@ -38,6 +40,13 @@ pub struct Reply<R> {
     pub body: R,
     /// The body as the node sent it, including the fields that `R` does not know. Null if there was no body.
     pub json: Value,
+}
+
+impl<R> Reply<R> {
+    /// Returns the token for [`Call::after`], if this is a page of a list that has more items.
+    pub fn continue_token(&self) -> Option<&str> {
+        self.json["continue"].as_str()
+    }
 }
 
 impl<R: Serialize> From<R> for Reply<R> {
@@ -115,6 +124,7 @@ impl Client {
             .no_proxy()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(CALL_TIMEOUT)
+            .pool_idle_timeout(POOL_IDLE)
             .build()
             .map_err(|error| CallError::from_connect(options.url.as_str().trim_end_matches('/'), &error))?;
         Ok(Self { http, url: options.url, seed: u128::from_be_bytes(options.seed), changes: AtomicU64::new(0) })
@@ -131,6 +141,20 @@ impl Client {
     /// Fails if the node does not answer or refuses the call, or if the response is not an `R`.
     pub async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> Result<Reply<R>, CallError> {
         let (status, json) = self.call_untyped(&call.request).await?;
+        self.parse(&call.request, status, json)
+    }
+
+    /// Like [`Self::call`], but sends exactly one request, with the caller's idempotency key or without one.
+    ///
+    /// # Errors
+    /// Fails like [`Self::call`].
+    pub async fn call_once<R: DeserializeOwned, Q, B>(
+        &self,
+        call: Call<R, Q, B>,
+        key: Option<&str>,
+    ) -> Result<Reply<R>, CallError> {
+        let response = self.send(&call.request, key, CALL_TIMEOUT).await?;
+        let (status, json) = self.read_json(&call.request, response).await?;
         self.parse(&call.request, status, json)
     }
 
@@ -164,20 +188,28 @@ impl Client {
         let mut retries = 0;
         loop {
             let response = self.send(request, key.as_deref(), CALL_TIMEOUT).await?;
-            let status = response.status();
-            if status.is_success() {
-                let body = self.read_body(response, is_change).await?;
-                let json = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&body) };
-                return Ok((status, json.map_err(|_| self.unexpected(request, status, "it is not JSON"))?));
-            }
             let wait = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
-            let error = self.refusal(request, response, is_change).await;
-            if retries == RETRIES_MAX || !matches!(&error, CallError::Refused(problem) if problem.may_retry()) {
-                return Err(error);
+            match self.read_json(request, response).await {
+                Err(CallError::Refused(problem)) if retries < RETRIES_MAX && problem.may_retry() => retries += 1,
+                result => return result,
             }
-            retries += 1;
             tokio::time::sleep(wait.min(RETRY_WAIT_MAX)).await;
         }
+    }
+
+    /// Reads the body of a successful response, or turns any other response into an error.
+    async fn read_json(
+        &self,
+        request: &Request,
+        response: reqwest::Response,
+    ) -> Result<(StatusCode, Value), CallError> {
+        let (status, is_change) = (response.status(), request.method != Method::GET);
+        if !status.is_success() {
+            return Err(self.refusal(request, response, is_change).await);
+        }
+        let body = self.read_body(response, is_change).await?;
+        let json = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&body) };
+        Ok((status, json.map_err(|_| self.unexpected(request, status, "it is not JSON"))?))
     }
 
     fn parse<R: DeserializeOwned>(
@@ -209,7 +241,7 @@ impl Client {
             builder = builder.body(bytes.clone());
         }
         let sent = builder.timeout(timeout).send().await;
-        sent.map_err(|error| CallError::from_transport(self.base_url(), &error, key.is_some()))
+        sent.map_err(|error| CallError::from_transport(self.base_url(), &error, request.method != Method::GET))
     }
 
     /// Reads a response body of at most [`RESPONSE_BYTES_MAX`] bytes.

@@ -142,6 +142,15 @@ async fn retries_are_limited_and_require_a_retryable_error() {
     }
 }
 
+#[tokio::test]
+async fn a_single_attempt_is_not_repeated_and_has_only_the_callers_key() {
+    let node = ScriptedServer::start(vec![problem(503, "not_leader", true, "no"); 2]).await;
+    for key in [Some("mine"), None] {
+        assert_eq!(expect_problem_code(node.client().call_once(untyped(Method::PUT, "/a"), key).await), "not_leader");
+    }
+    assert_eq!(node.headers("idempotency-key"), [Some("mine".to_owned()), None]);
+}
+
 fn page(items: &[u32], next: Option<&str>) -> String {
     ok(&json!({"items": items, "continue": next, "applied_index": 7}))
 }

@@ -131,6 +131,8 @@ pub fn sum_of_samples(metrics: &str, name: &str, labels: &[&str]) -> f64 {
 pub struct Api {
     /// The admin token.
     pub token: String,
+    /// The time limit of a wait.
+    pub(super) limit: Duration,
     data_dir: PathBuf,
     first_url: String,
     http: reqwest::Client,
@@ -144,7 +146,13 @@ fn admin_url(info: &Value) -> Option<String> {
 impl Api {
     pub(crate) fn new(data_dir: PathBuf, info: &Value) -> Self {
         let token = std::fs::read_to_string(data_dir.join("admin.token")).unwrap().trim_end().to_owned();
-        Self { token, data_dir, first_url: admin_url(info).unwrap(), http: http_client() }
+        Self { token, limit: TIMEOUT, data_dir, first_url: admin_url(info).unwrap(), http: http_client() }
+    }
+
+    /// Returns the same API, whose waits have another time limit than [`TIMEOUT`].
+    #[must_use]
+    pub fn within(&self, limit: Duration) -> Self {
+        Self { limit, ..self.clone() }
     }
 
     /// Returns the URL of the listener for operators, such as `http://127.0.0.1:39001`. The port changes when the node
@@ -205,7 +213,7 @@ impl Api {
     /// Reads a resource until it exists and meets a condition, and returns it.
     #[track_caller]
     pub fn until<O: Outcome>(&self, path: &str, what: &str, check: impl FnMut(&Value) -> O) -> Value {
-        self.until_within(TIMEOUT, path, what, check)
+        self.until_within(self.limit, path, what, check)
     }
 
     /// Like [`Self::until`], with another time limit.

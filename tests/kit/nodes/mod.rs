@@ -8,9 +8,12 @@ mod net;
 mod node;
 mod operations;
 pub mod proxy;
+pub mod requests;
 
 pub use agent::Agent;
 pub use api::{Api, Response, fetch, sample, send, sum_of_samples};
+pub use calls::{client, is_transient, refusal};
 pub use cluster::Cluster;
 pub use net::Net;
 pub use node::{Node, Program, StartingNode};
+pub use operations::{is_healthy, label, runs, runs_desired};
