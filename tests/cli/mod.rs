@@ -17,7 +17,8 @@ use std::process::{Command, Stdio};
 use ampora_proto::capabilities::agent::{
     ACCEPTS_REMOTE_CONFIG, ACCEPTS_RESTART_COMMAND, REPORTS_HEALTH, REPORTS_REMOTE_CONFIG, REPORTS_STATUS,
 };
-use ampora_test_kit::{Agent, Node, Output, eventually};
+use ampora_rest::agents::AgentListQuery;
+use ampora_test_kit::{Agent, Node, Output, eventually, requests};
 use serde_json::Value;
 
 /// The capabilities of an agent that accepts configurations and restarts, but does not report its effective
@@ -40,8 +41,9 @@ fn new_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
 fn connect_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
     let mut agent = new_agent(node, number, capabilities);
     agent.hello();
-    node.until(&format!("/agents?q=host-{number}"), "the report of the agent", |list| {
-        list.to_string().contains(&agent.uid.to_string())
+    let by_name = AgentListQuery { q: Some(format!("host-{number}")), ..AgentListQuery::default() };
+    node.call_until(&requests::list_agents().query(&by_name), "the report of the agent", |list| {
+        list.items.iter().any(|view| view.instance_uid == agent.uid)
     });
     agent
 }

@@ -1,8 +1,8 @@
 //! Tests that the cluster detects two agents that connect to different nodes with the same instance UID, and assigns
 //! one of them a new UID.
 
-use ampora_test_kit::{Agent, eventually};
-use serde_json::Value;
+use ampora_rest::agents::SHOW_AGENT;
+use ampora_test_kit::{Agent, eventually, label};
 
 use crate::AMPORA;
 
@@ -20,7 +20,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     first.hello();
     eventually("the first agent is served", || {
         first.listen();
-        cluster[1].try_get(&first.path())["owner_node"] == 1
+        cluster[1].try_call(&SHOW_AGENT.at([&uid.to_string()])).is_ok_and(|view| view.owner_node == Some(1))
     });
     let mut second = Agent::new("second");
     second.uid = uid;
@@ -37,19 +37,18 @@ fn two_agents_with_one_uid_receive_different_uids() {
     for agent in [&mut first, &mut second] {
         agent.hello();
     }
-    cluster[3].until("/agents", "each agent is served by its node", |view| {
+    cluster[3].until_agents("each agent is served by its node", |views| {
         // an agent that does not answer pings is disconnected
         first.listen();
         second.listen();
-        let agents: &Vec<Value> = view["items"].as_array()?;
         let served = |agent: &Agent, node: u64| {
-            agents.iter().any(|view| {
-                view["instance_uid"] == agent.uid.to_string()
-                    && view["owner_node"] == node
-                    && view["labels"]["conf"] == agent.label.as_str()
+            views.iter().any(|view| {
+                view.instance_uid == agent.uid
+                    && view.owner_node == Some(node)
+                    && label(view, "conf") == Some(&agent.label)
             })
         };
-        (served(&first, 1) && served(&second, 2)).then_some(())
+        served(&first, 1) && served(&second, 2)
     });
     for _ in 0..EXTRA_HEARTBEATS {
         for agent in [&mut first, &mut second] {

@@ -4,8 +4,10 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use ampora_rest::tokens::{CREATE_TOKEN, NewToken, Role};
-use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually};
+use ampora_rest::agents::AgentListQuery;
+use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_rest::tokens::{DELETE_TOKEN, LIST_TOKENS, Role};
+use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually, requests};
 use serde_json::{Value, json};
 
 use crate::AMPORA;
@@ -86,24 +88,22 @@ impl Events {
     }
 }
 
-/// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its API path.
+/// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its ID.
 fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
-    let token = cluster[1].call(&CREATE_TOKEN.call().body(&NewToken {
-        name: "watcher".into(),
-        role: Role::Viewer,
-        ttl_seconds: None,
-    }));
+    let token = cluster[1].call(&requests::create_token("watcher", Role::Viewer));
     for slot in slots {
-        cluster[*slot].until("/tokens", "the token is known", |list| list.to_string().contains("watcher"));
+        cluster[*slot].call_until(&LIST_TOKENS.call(), "the token is known", |list| {
+            list.items.iter().any(|item| item.id == token.id)
+        });
     }
-    (token.token.unwrap(), format!("/tokens/{}", token.id))
+    (token.token.unwrap(), token.id.to_string())
 }
 
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     // With a low `coalesce_ms`, a node often publishes the new leader before it applies an entry of the new term.
     let mut cluster = AMPORA.cluster_of_three(&["opamp.auth=open", "live.coalesce_ms=20"]);
-    let (token, token_path) = create_viewer_token(&cluster, &[1, 2, 3]);
+    let (token, token_id) = create_viewer_token(&cluster, &[1, 2, 3]);
     let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
     let mut events = Events::open(&cluster[leader], &token, "", "");
@@ -126,10 +126,10 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);
-    let summary = cluster[other].get("/summary");
-    assert!(summary["attention"].to_string().contains("node_down"), "{summary}");
+    let summary = cluster[other].read(&SHOW_SUMMARY.call());
+    assert!(summary.attention.iter().any(|concern| concern.code == ConcernCode::NodeDown), "{summary:?}");
 
-    eventually("the token is revoked", || matches!(cluster[other].delete(&token_path).status, 204 | 404));
+    cluster[other].call(&DELETE_TOKEN.at([&token_id]));
     events.expect_end();
 }
 
@@ -141,15 +141,16 @@ fn every_node_reports_when_heartbeats_stop_and_resume() {
         agent.send_heartbeat();
     }
     for (state, sends_heartbeats) in [("disconnected", false), ("connected", true)] {
+        let query = AgentListQuery { filter: Some(format!("state={state}")), ..AgentListQuery::default() };
         for slot in [1, 2, 3] {
-            cluster[slot].until(&format!("/agents?filter=state%3D{state}"), state, |list| {
+            cluster[slot].call_until(&requests::list_agents().query(&query), state, |list| {
                 if sends_heartbeats {
                     agent.send_heartbeat();
                 } else {
                     agent.listen();
                 }
                 // The socket stays open, so the agent keeps its owner.
-                list["items"][0]["owner_node"] == 2
+                list.items.first().is_some_and(|view| view.owner_node == Some(2))
             });
         }
     }
@@ -166,7 +167,7 @@ fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     eventually("the closed stream is released", || cluster[1].metric("ampora_live_bus_subscribers") == 1.0);
     let delivered = "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
     assert!(cluster[1].metric(delivered) >= 1.0);
-    assert_eq!(cluster[1].get("/summary")["trend"][0]["healthy"], 0);
+    assert_eq!(cluster[1].read(&SHOW_SUMMARY.call()).trend[0].healthy, 0);
 
     cluster.stop(1);
     events.expect_end();

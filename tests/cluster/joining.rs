@@ -5,7 +5,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use ampora_test_kit::{Api, TIMEOUT, within};
+use ampora_rest::client::CallError;
+use ampora_rest::cluster::SHOW_CLUSTER;
+use ampora_rest::groups::LIST_GROUPS;
+use ampora_test_kit::{Api, TIMEOUT, requests, within};
 use serde_json::json;
 
 use crate::AMPORA;
@@ -37,18 +40,20 @@ impl WriteLoad {
         let (mut number, mut known_term, mut refused) = (0, term(), None);
         while !self.stop.load(Ordering::Relaxed) {
             let group = number % GROUPS;
-            let body = json!({"selector": format!("load={number}")});
-            let response = api.put(&format!("/groups/load-{writer}-{group}"), &body);
-            if matches!(response.status, 503 | 504) {
-                refused = Some(response);
-                continue;
+            let change = requests::selecting(&format!("load={number}"));
+            match api.try_call(&requests::put_group(&format!("load-{writer}-{group}"), &change)) {
+                Ok(_) => {}
+                Err(CallError::Refused(problem)) if matches!(problem.status, 503 | 504) => {
+                    refused = Some(problem);
+                    continue;
+                }
+                Err(error) => panic!("write {number}: {error}"),
             }
-            assert!(response.is_success(), "write {number}: {response}");
             if let Some(refused) = refused.take() {
                 let current_term = term();
                 assert_ne!(
                     current_term, known_term,
-                    "write {number}, rejected although the leader has not changed: {refused}"
+                    "write {number}, rejected although the leader has not changed: {refused:?}"
                 );
                 known_term = current_term;
             }
@@ -90,13 +95,13 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
     for slot in [2, 3] {
         cluster[slot].wait_for_log("a snapshot was installed");
     }
-    let last = cluster[1].get("/cluster?consistent=true")["applied_index"].as_u64().unwrap();
-    let groups = cluster[1].get("/groups?limit=1000")["items"].clone();
+    let last = cluster[1].read(&SHOW_CLUSTER.call().consistent()).applied_index;
+    let groups_at = |slot| json!(cluster[slot].read(&LIST_GROUPS.call().limit(1000)).items);
+    let groups = groups_at(1);
     for slot in [2, 3] {
         cluster[slot].until_cluster("the node has everything", |view| view.applied_index >= last);
-        assert_eq!(cluster[slot].get("/groups?limit=1000")["items"], groups);
-        let agents = &cluster[slot].get("/agents?limit=1000")["items"];
-        assert_eq!(agents.as_array().map(Vec::len), Some(AGENTS));
+        assert_eq!(groups_at(slot), groups);
+        assert_eq!(cluster[slot].agents().len(), AGENTS);
     }
     fleet.stop();
 }

@@ -3,10 +3,15 @@
 //! Requests are recorded in the audit log, can be repeated safely, and stay in effect if the leader fails. Requests
 //! that would lose the quorum are rejected with an explanation.
 
-use ampora_rest::cluster::NodeRole;
-use ampora_test_kit::{Cluster, Node};
-use reqwest::Method;
-use serde_json::{Value, json};
+use ampora_rest::cluster::{
+    MemberRole, Membership, NewFeatureLevel, NewLeader, NodeRole, REMOVE_MEMBER, SET_FEATURE_LEVEL, SET_MEMBER_ROLE,
+    TRANSFER_LEADER,
+};
+use ampora_rest::endpoint::Call;
+use ampora_rest::problem::Code;
+use ampora_test_kit::{Cluster, Node, refusal};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::AMPORA;
 
@@ -15,9 +20,16 @@ fn wait_for_leader(node: &Node, leader: u64) {
     node.until_cluster("the node is the leader", |view| view.leader_id == Some(leader));
 }
 
-/// Returns the audit records for `action`.
-fn audit_records(node: &Node, action: &str) -> Vec<Value> {
-    node.get(&format!("/audit?action={action}"))["items"].as_array().unwrap().clone()
+/// Makes a call once with an idempotency key, and asserts the status of its response.
+#[track_caller]
+fn keyed<R: DeserializeOwned + Send, Q, B>(node: &Node, call: &Call<R, Q, B>, key: &str, status: u16) -> R {
+    let reply = node.attempt(call, Some(key)).unwrap();
+    assert_eq!(reply.status, status, "{}", reply.json);
+    reply.body
+}
+
+fn set_role(node_id: u64, role: NodeRole) -> Call<Membership, (), MemberRole> {
+    SET_MEMBER_ROLE.call().body(&MemberRole { node_id, role })
 }
 
 #[test]
@@ -26,10 +38,8 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     let leader = cluster[1].leader();
     let demoted = cluster.other_node(leader);
     // sent to the node itself, twice with the same key
-    let body = json!({"node_id": demoted, "role": "learner"});
     for _ in 0..2 {
-        let members = cluster[demoted].keyed(Method::POST, "/cluster/members", &body, "once").expect_status(200);
-        assert_eq!(members["learners"], json!([demoted]));
+        assert_eq!(keyed(&cluster[demoted], &set_role(demoted, NodeRole::Learner), "once", 200).learners, [demoted]);
     }
     let term = cluster[leader].cluster().term;
     cluster.kill(leader);
@@ -40,27 +50,20 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     cluster.start(4, &[&cluster[leader].join_setting(1)]);
     cluster[leader].until_member(4, "the new node is a voter", |node| node.role == NodeRole::Voter);
     assert!(cluster[leader].cluster().nodes.iter().any(|node| node.id == demoted && node.role == NodeRole::Learner));
-    let view = cluster[demoted].get("/cluster");
-    let nodes = view["nodes"].as_array().unwrap();
-    let held = nodes.iter().filter(|node| node["held"] == true);
-    assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
+    let nodes = cluster[demoted].cluster().nodes;
+    assert!(nodes.iter().filter(|node| node.held).map(|node| node.id).eq([demoted]), "{nodes:?}");
 
-    let records = audit_records(&cluster[leader], "node.demote");
+    let records = cluster[leader].audit_of("node.demote");
     assert_eq!(records.len(), 1, "{records:?}");
-    assert_eq!(records[0]["target"], demoted.to_string());
-    assert_eq!(records[0]["before"], json!({"held": false, "role": "voter"}));
-    assert!(records[0]["from"].as_str().is_some_and(|from| from.starts_with("127.0.0.")));
-    assert!(records[0]["request_id"].as_str().is_some_and(|id| !id.is_empty()));
-    let body = json!({"node_id": leader, "role": "learner"});
-    cluster[demoted]
-        .keyed(Method::POST, "/cluster/members", &body, "once")
-        .expect_problem(409, "idempotency_key_reused");
+    assert_eq!(*records[0].target, demoted.to_string());
+    assert_eq!(records[0].before, json!({"held": false, "role": "voter"}));
+    assert!(records[0].from.starts_with("127.0.0.") && !records[0].request_id.is_empty(), "{records:?}");
+    refusal(cluster[demoted].attempt(&set_role(leader, NodeRole::Learner), Some("once")), Code::IdempotencyKeyReused);
     // the cluster already has three voters, so the promotion is deferred until one of them is removed
-    let body = json!({"node_id": demoted, "role": "voter"});
-    cluster[leader].keyed(Method::POST, "/cluster/members", &body, "back").expect_status(202);
+    keyed(&cluster[leader], &set_role(demoted, NodeRole::Voter), "back", 202);
     cluster[leader].run(&["cluster", "remove", "4"]);
     cluster[leader].until_member(demoted, "the node is a voter again", |node| node.role == NodeRole::Voter);
-    assert_eq!(audit_records(&cluster[leader], "node.promote").len(), 1);
+    assert_eq!(cluster[leader].audit_of("node.promote").len(), 1);
 }
 
 #[test]
@@ -74,37 +77,35 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
         });
     }
     // sent through a follower, twice with the same key; the leadership is not transferred back in between
-    let body = json!({"node_id": other});
+    let transfer_to = |node| TRANSFER_LEADER.call().body(&NewLeader { node_id: Some(node) });
     for _ in 0..2 {
-        cluster[other].keyed(Method::POST, "/cluster/leader", &body, "lead").expect_status(200);
+        keyed(&cluster[other], &transfer_to(other), "lead", 200);
         wait_for_leader(&cluster[other], other);
     }
-    cluster[other].post("/cluster/leader", &json!({"node_id": leader})).expect_status(200);
+    cluster[other].try_call(&transfer_to(leader)).unwrap();
     wait_for_leader(&cluster[leader], leader);
     wait_for_leader(&cluster[other], leader);
     // idempotency keys are scoped to the API token, so this is a repetition of the first transfer
-    let late = cluster[other].keyed(Method::POST, "/cluster/leader", &body, "lead");
-    assert_eq!(late["leader_id"], leader, "a late repetition changes nothing");
-    assert_eq!(audit_records(&cluster[leader], "leader.transfer").len(), 2);
+    let late = keyed(&cluster[other], &transfer_to(other), "lead", 200);
+    assert_eq!(late.leader_id, Some(leader), "a late repetition changes nothing");
+    assert_eq!(cluster[leader].audit_of("leader.transfer").len(), 2);
 
     let removed = [1, 2, 3].into_iter().find(|node| *node != leader && *node != other);
     let removed = removed.unwrap();
     for _ in 0..2 {
-        let path = format!("/cluster/members/{removed}");
-        let members = cluster[other].keyed(Method::DELETE, &path, &Value::Null, "remove").expect_status(200);
-        assert_eq!(members["learners"], json!([]), "{members}");
+        let members = keyed(&cluster[other], &REMOVE_MEMBER.at([&removed.to_string()]), "remove", 200);
+        assert!(members.learners.is_empty(), "{members:?}");
     }
     let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     for (action, count) in [("node.remove", 1), ("node.demote", 1), ("node.join", 2)] {
-        assert_eq!(audit_records(&cluster[other], action).len(), count, "{action}");
+        assert_eq!(cluster[other].audit_of(action).len(), count, "{action}");
     }
     for _ in 0..2 {
-        let body = json!({});
-        cluster[leader].keyed(Method::POST, "/cluster/feature-level", &body, "level").expect_status(200);
+        keyed(&cluster[leader], &SET_FEATURE_LEVEL.call().body(&NewFeatureLevel { level: None }), "level", 200);
     }
     // the level was raised when the cluster was founded, so nothing changes
-    assert_eq!(audit_records(&cluster[leader], "feature_level.set").len(), 0);
+    assert_eq!(cluster[leader].audit_of("feature_level.set").len(), 0);
     let verified = cluster[leader].run(&["audit", "verify"]);
     assert!(verified.contains("chain    intact"), "{verified}");
 }
@@ -137,10 +138,8 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     cluster[1].until_member(3, "node 3 has expired", |node| !node.live);
     let no_quorum = "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
     assert_refused(&cluster, &["demote", "2"], no_quorum);
-    let printed = cluster[1]
-        .post("/cluster/members", &json!({"node_id": 2, "role": "learner"}))
-        .expect_problem(409, "quorum_would_be_lost");
-    assert_eq!(printed["detail"], no_quorum);
+    let problem = refusal(cluster[1].try_call(&set_role(2, NodeRole::Learner)), Code::QuorumWouldBeLost);
+    assert_eq!(problem.detail, no_quorum);
     assert_refused(&cluster, &["remove", "2"], "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2");
     assert_refused(
         &cluster,
@@ -149,9 +148,9 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     );
     // rejected requests are not recorded
     for action in ["node.demote", "node.promote", "node.remove", "leader.transfer"] {
-        assert_eq!(audit_records(&cluster[1], action).len(), 0, "{action}");
+        assert_eq!(cluster[1].audit_of(action).len(), 0, "{action}");
     }
     // the dead node can be removed
     cluster[1].run(&["cluster", "remove", "3"]);
-    cluster[2].delete("/cluster/members/3").expect_problem(404, "node_not_found");
+    refusal(cluster[2].try_call(&REMOVE_MEMBER.at(["3"])), Code::NodeNotFound);
 }

@@ -22,9 +22,10 @@ mod versions;
 
 use std::time::Duration;
 
+use ampora_rest::client::CallError;
 use ampora_rest::cluster::NodeRole;
-use ampora_test_kit::{Cluster, within};
-use serde_json::json;
+use ampora_rest::groups::LIST_GROUPS;
+use ampora_test_kit::{Cluster, requests, within};
 
 use crate::AMPORA;
 
@@ -41,13 +42,10 @@ fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
     for slot in [1, 2, 3] {
         let group = format!("by-{slot}");
         cluster[slot].put_group(&group);
-        let read_back = cluster[slot].get(&format!("/groups/{group}"));
-        assert_eq!(read_back["name"], group, "a node can read its own write");
+        assert_eq!(*cluster[slot].group(&group).name, group, "a node can read its own write");
     }
     for slot in [1, 2, 3] {
-        cluster[slot].until("/groups", "every node has every write", |groups| {
-            (groups["items"].as_array()?.len() == 3).then_some(())
-        });
+        cluster[slot].call_until(&LIST_GROUPS.call(), "every node has every write", |groups| groups.items.len() == 3);
     }
     check_killed_leader_is_replaced(&mut cluster);
     check_stopped_leader_is_replaced(&mut cluster);
@@ -62,8 +60,7 @@ fn check_killed_leader_is_replaced(cluster: &mut Cluster) {
     cluster[other].put_group_within(NEXT_WRITE_WITHIN, "after-kill");
     // the node restarts with its original flags, although their join token is already used up
     cluster.start_again(leader);
-    cluster[leader]
-        .until("/groups/after-kill", "the node has the missed change", |group| group["name"].as_str().map(drop));
+    cluster[leader].until_group("after-kill", "the node has the missed change", |_| true);
     cluster[leader].wait_for_three_voters();
 }
 
@@ -116,14 +113,13 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     cluster[1].until_cluster("the quorum is lost", |view| !view.quorum);
     let view = cluster[1].run(&["cluster", "status"]);
     assert!(view.contains("quorum   no"), "{view}");
-    assert_eq!(cluster[1].get("/groups/before")["name"], "before");
-    let body = json!({"selector": "a=b"});
-    let response = cluster[1].put("/groups/never", &body);
-    assert!(matches!(response.status, 503 | 504), "{response}");
+    assert_eq!(&*cluster[1].group("before").name, "before");
+    let refusal = || match cluster[1].try_call(&requests::put_empty_group("never")) {
+        Err(CallError::Refused(problem)) if matches!(problem.status, 503 | 504) => problem,
+        other => panic!("{other:?}"),
+    };
     let quorum_message = "1 of 3 voters is in reach, 2 are needed";
-    within(DEAD_WITHIN).until("an error with the number of voters", || {
-        cluster[1].put("/groups/never", &body)["detail"] == quorum_message
-    });
+    within(DEAD_WITHIN).until("an error with the number of voters", || refusal().detail == quorum_message);
     let view = cluster[1].run(&["status"]);
     assert!(view.contains("nodes      1 of 3 live"), "{view}");
     assert!(view.contains("none: 1 of 3 voters answers"), "{view}");
@@ -137,7 +133,5 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     cluster.start_again(2);
     cluster[1].put_group_within(NEXT_WRITE_WITHIN, "afterwards");
     cluster.start_again(3);
-    cluster[3].until_within(DEAD_WITHIN, "/groups/afterwards", "the node has caught up", |group| {
-        group["name"].as_str().map(drop)
-    });
+    cluster[3].within(DEAD_WITHIN).until_group("afterwards", "the node has caught up", |_| true);
 }

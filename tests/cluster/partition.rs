@@ -2,8 +2,9 @@
 //!
 //! Checks how both sides behave, and that the cluster recovers without help.
 
-use ampora_test_kit::{Agent, Cluster, eventually};
-use reqwest::Method;
+use ampora_rest::agents::AgentState;
+use ampora_rest::dispatches::SHOW_DISPATCH;
+use ampora_test_kit::{Agent, Cluster, eventually, runs};
 use serde_json::json;
 
 use crate::AMPORA;
@@ -25,13 +26,11 @@ fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
 fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
-    cluster[slot].until(&agent.path(), "the agent runs the desired configuration", |view| {
-        let config = &view["config"];
-        view["owner_node"] == owner
-            && view["state"] == "connected"
-            && config["desired_hash"] == hash
-            && config["reported_hash"] == hash
-            && config["drifted"] == false
+    cluster[slot].until_agent(agent.uid, "the agent runs the desired configuration", |view| {
+        view.owner_node == Some(owner)
+            && view.state == AgentState::Connected.into()
+            && runs(view, hash)
+            && !view.config.drifted
     });
 }
 
@@ -55,7 +54,7 @@ fn wait_for_new_leader(cluster: &Cluster, old_leader: u64) -> u64 {
 /// Checks that a node without a quorum rejects changes with the right error, and still serves reads.
 fn assert_rejects_changes(cluster: &Cluster, slot: u64) {
     let body = json!({"selector": "a=b"});
-    eventually("the node knows that it has no quorum", || cluster[slot].get("/cluster")["quorum"] == false);
+    cluster[slot].until_cluster("the node knows that it has no quorum", |view| !view.quorum);
     let reply = cluster[slot].put("/groups/never", &body).expect_status(503);
     assert_eq!(reply["code"], "not_leader", "{reply}");
     assert_eq!(reply["retryable"], true, "{reply}");
@@ -86,7 +85,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
     let majority = wait_for_new_leader(&cluster, minority);
     eventually("the lease of the old leader has ended", || lease_losses(&cluster, minority) > losses_before);
     assert_rejects_changes(&cluster, minority);
-    cluster[majority].try_get("/groups/never").expect_status(404);
+    assert!(!cluster[majority].group_names().contains(&"never".to_owned()));
 
     // on the majority side: changes succeed, and an agent that reconnects there receives its new configuration
     let after = cluster[majority].assign("stays", "second: 2\n");
@@ -127,15 +126,12 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
     }
     for slot in [1, 2, 3] {
         wait_for_config(&cluster, slot, &moving, majority, &moved);
-        let listed = cluster[slot].get("/agents");
-        assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
-        let body = json!({"selector": "a=b"});
-        let path = format!("/groups/healed-{slot}");
-        cluster[slot].change(Method::PUT, &path, &body).expect_status(201);
+        assert_eq!(cluster[slot].agents().len(), 3);
+        cluster[slot].put_group(&format!("healed-{slot}"));
     }
     cluster[minority].wait_for_three_voters();
     // The rejected change did not happen.
-    cluster[minority].try_get("/groups/never").expect_status(404);
+    assert!(!cluster[minority].group_names().contains(&"never".to_owned()));
 }
 
 #[test]
@@ -159,8 +155,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
     }
-    let dispatch = cluster[leader].restart_agent(agent.uid);
-    cluster[follower].until(&dispatch, "the follower knows the restart", |view| view["id"].as_str().map(drop));
+    let dispatch = cluster[leader].restart(agent.uid);
+    cluster[follower].call_until(&SHOW_DISPATCH.at([&dispatch]), "the follower knows the restart", |_| true);
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();

@@ -5,9 +5,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use ampora_rest::agents::{self, AgentState};
 use ampora_test_kit::proxy::cluster::{haproxy, nginx};
-use ampora_test_kit::{Agent, Cluster, Process, TIMEOUT};
-use serde_json::Value;
+use ampora_test_kit::{Agent, Cluster, Process, TIMEOUT, label, runs};
 use tempfile::TempDir;
 
 use crate::AMPORA;
@@ -26,29 +26,22 @@ const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1
 /// Waits until all nodes agree on the agent's session. Returns the node that owns it and its fence, a number that
 /// increases with every change of owner.
 fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
-    let path = agent.path();
-    let mut found = None;
-    cluster[1].until(&path, "all nodes show one owner", |first_view| {
-        let owner_of = |view: &Value| {
-            (view["state"] == "connected").then_some(())?;
-            let owner = (view["owner_node"].as_u64()?, view["fence"].as_u64()?);
-            (view["labels"]["conf"] == agent.label.as_str()).then_some(owner)
-        };
-        found = owner_of(first_view);
-        let other_owners = [2, 3].map(|slot| owner_of(&cluster[slot].get(&path)));
-        (found.is_some() && other_owners == [found, found]).then_some(())
+    let owner_of = |view: &agents::Agent| {
+        let is_served = view.state == AgentState::Connected.into() && label(view, "conf") == Some(&agent.label);
+        view.owner_node.zip(view.fence).filter(|_| is_served)
+    };
+    let view = cluster[1].until_agent(agent.uid, "all nodes show one owner", |view| {
+        let found = owner_of(view);
+        found.is_some() && [2, 3].map(|slot| owner_of(&cluster[slot].agent(agent.uid))) == [found, found]
     });
-    found.unwrap()
+    owner_of(&view).unwrap()
 }
 
 /// Waits until every node shows that the agent runs the desired configuration.
 fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
     for slot in [1, 2, 3] {
-        let path = agent.path();
-        cluster[slot].until(&path, "the agent runs the desired configuration", |view| {
-            let config = &view["config"];
-            let runs = config["reported_hash"] == hash && config["desired_hash"] == hash;
-            runs && config["status"] == "applied" && config["drifted"] == false
+        cluster[slot].until_agent(agent.uid, "the agent runs the desired configuration", |view| {
+            runs(view, hash) && !view.config.drifted
         });
     }
 }
@@ -122,11 +115,9 @@ fn check_owner_failover(cluster: &mut Cluster, agents: [Agent; 2], proxy_address
         let before = agent.offers.len();
         agent.wait_for_offers(before + 1);
         agent.apply();
-        let path = agent.path();
-        cluster[other].until(&path, "the agent runs the desired configuration at another node", |view| {
-            let config = &view["config"];
-            let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
-            runs && view["owner_node"] != killed && config["drifted"] == false
+        cluster[other].until_agent(agent.uid, "the agent runs the desired configuration at another node", |view| {
+            let has_moved = view.state == AgentState::Connected.into() && view.owner_node != Some(killed);
+            has_moved && runs(view, &hash) && !view.config.drifted
         });
         agent.send_heartbeat();
         assert_eq!((agent.offers.len(), agent.renamed), (before + 1, 0));

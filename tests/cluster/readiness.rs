@@ -39,7 +39,7 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     cluster.start_again(1);
     cluster.admit(2, starting);
     eventually("the node is ready", || fetch(&ready_url).status == 200);
-    assert_eq!(cluster[2].get("/groups/shared")["name"], "shared");
+    assert_eq!(cluster[2].group_names(), ["shared"]);
 }
 
 /// All nodes can be started at the same time, in any order.

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use ampora_base::config::Secret;
 use ampora_cluster::token::DecodedJoinToken;
+use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_test_kit::{Cluster, eventually};
-use serde_json::json;
 
 use crate::AMPORA;
 
@@ -26,9 +26,8 @@ fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
 fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let mut cluster = AMPORA.cluster_of_one(&[]);
     let valid = cluster[1].join_token(1);
-    let short_lived = cluster[1].post("/cluster/join-tokens", &json!({"uses": 1, "ttl_seconds": 1})).expect_status(201)
-        ["token"]
-        .take();
+    let short_lived =
+        cluster[1].call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(1), ttl_seconds: Some(1) }));
     let issued = Instant::now();
     let mut assert_refused = |token: &str, slot, extra_settings: &[&str], reason: &str| {
         let printed = join(&mut cluster, slot, token, extra_settings);
@@ -47,7 +46,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     assert_refused(&unknown, 15, &[], "no member of the cluster could be reached");
     assert_refused(&valid, 16, &["node.id=1"], "node id 1 is taken");
     eventually("the token has expired", || issued.elapsed() > Duration::from_millis(1_500));
-    assert_refused(short_lived.as_str().unwrap(), 17, &[], "the join token has expired");
+    assert_refused(&short_lived.token.unwrap(), 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
     let file = cluster[1].data_dir().join("token");
     std::fs::write(&file, "ampj_AAAA\n").unwrap();

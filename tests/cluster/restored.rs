@@ -1,23 +1,15 @@
 //! Tests nodes that start from a copied data directory: an outdated copy, a copy that runs beside the original, and
 //! copies of all nodes that were taken at different times.
 
-use ampora_test_kit::{Cluster, TIMEOUT, eventually};
-use serde_json::Value;
+use ampora_rest::groups::LIST_GROUPS;
+use ampora_test_kit::{Api, Cluster, TIMEOUT, eventually};
+use serde_json::json;
 
 use crate::AMPORA;
 
-fn groups(cluster: &Cluster, slot: u64) -> Vec<String> {
-    let items = cluster[slot].get("/groups?limit=1000")["items"].clone();
-    let items = items.as_array().cloned().unwrap_or_default();
-    let names = items.iter().filter_map(|group| group["name"].as_str());
-    names.map(str::to_owned).collect()
-}
-
-fn wait_for_groups(cluster: &Cluster, slot: u64, expected: &[String]) {
-    cluster[slot].until("/groups?limit=1000", "the node has every group", |view| {
-        let items = view["items"].as_array()?;
-        let names = items.iter().filter_map(|group| group["name"].as_str());
-        names.eq(expected).then_some(())
+fn wait_for_groups(node: &Api, expected: &[String]) {
+    node.call_until(&LIST_GROUPS.call().limit(1000), "the node has every group", |list| {
+        list.items.iter().map(|group| &*group.name).eq(expected)
     });
 }
 
@@ -34,10 +26,10 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     wait_for_recorded_progress(&cluster, leader);
     cluster.stop(restored);
     cluster[leader].put_group("d-while-off");
-    let expected = groups(&cluster, leader);
+    let expected = cluster[leader].group_names();
     cluster.restore_disk(restored, &copy);
     cluster.start_again(restored);
-    assert_eq!(groups(&cluster, restored), expected, "the node is only ready when it has everything");
+    assert_eq!(cluster[restored].group_names(), expected, "the node is only ready when it has everything");
     let log = cluster[restored].log();
     assert!(log.contains("this node has lost entries of the log"), "{log}");
     // the node is a voter again: once the third node is killed, the quorum depends on the restored node
@@ -52,9 +44,9 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
     cluster.kill(third.unwrap());
     cluster[restored].put_group("e-by-two");
-    let expected = groups(&cluster, restored);
+    let expected = cluster[restored].group_names();
     assert_eq!(expected.len(), 5, "{expected:?}");
-    wait_for_groups(&cluster, leader, &expected);
+    wait_for_groups(&cluster[leader], &expected);
 }
 
 /// The founder is the node that created the cluster. It is a special case, because the log's first membership lists it
@@ -68,7 +60,7 @@ fn the_founder_with_an_old_disk_rejoins_its_cluster() {
     cluster.kill(1);
     cluster.restore_disk(1, &copy);
     cluster.start_again(1);
-    assert_eq!(groups(&cluster, 1), ["after"]);
+    assert_eq!(cluster[1].group_names(), ["after"]);
     assert!(cluster[1].log().contains("rebuilding from an empty log"));
     assert!(!cluster[1].data_dir().join("catching-up.json").exists());
     cluster[1].wait_for_three_voters();
@@ -93,7 +85,7 @@ fn the_next_leader_detects_an_old_disk() {
     let next = cluster[third].leader();
     cluster.restore_disk(restored, &copy);
     cluster.start_again(restored);
-    wait_for_groups(&cluster, restored, &groups(&cluster, next));
+    wait_for_groups(&cluster[restored], &cluster[next].group_names());
     let log = cluster[restored].log();
     assert!(log.contains("this node has lost entries of the log"), "{log}");
 }
@@ -103,11 +95,9 @@ fn the_next_leader_detects_an_old_disk() {
 const PROGRESS_ENTRIES: u64 = 30;
 
 fn wait_for_recorded_progress(cluster: &Cluster, leader: u64) {
-    let applied = |view: &Value| view["applied_index"].as_u64();
-    let first = applied(&cluster[leader].get("/cluster")).unwrap();
+    let first = cluster[leader].cluster().applied_index;
     let what = "the leader has recorded the progress of its members";
-    cluster[leader]
-        .until_within(4 * TIMEOUT, "/cluster", what, |view| (applied(view)? >= first + PROGRESS_ENTRIES).then_some(()));
+    cluster[leader].within(4 * TIMEOUT).until_cluster(what, |view| view.applied_index >= first + PROGRESS_ENTRIES);
 }
 
 #[test]
@@ -126,7 +116,7 @@ fn a_copy_of_a_running_node_exits_and_the_original_continues() {
     cluster[original].wait_for_log("a copy of the data directory of this node");
     cluster[original].put_group("served-on");
     cluster[leader].wait_for_three_voters();
-    assert_eq!(groups(&cluster, original).len(), 2);
+    assert_eq!(cluster[original].group_names().len(), 2);
 }
 
 #[test]
@@ -151,16 +141,12 @@ fn nodes_restored_from_different_times_converge() {
         cluster[1].put_group(&format!("later-{group:02}"));
     }
     cluster.start_again(3);
-    let expected = groups(&cluster, 1);
+    let expected = cluster[1].group_names();
     assert!(expected.contains(&"later-19".to_owned()), "{expected:?}");
     for slot in [1, 2, 3] {
-        cluster[slot].until_within(4 * TIMEOUT, "/groups?limit=1000", "all nodes have the same groups", |view| {
-            let items = view["items"].as_array()?;
-            let names = items.iter().filter_map(|group| group["name"].as_str());
-            names.eq(&expected).then_some(())
-        });
+        wait_for_groups(&cluster[slot].within(4 * TIMEOUT), &expected);
     }
     cluster[1].wait_for_three_voters();
-    let groups_at = |slot| -> Value { cluster[slot].get("/groups?limit=1000")["items"].clone() };
+    let groups_at = |slot| json!(cluster[slot].read(&LIST_GROUPS.call().limit(1000)).items);
     assert_eq!((groups_at(1), groups_at(1)), (groups_at(2), groups_at(3)));
 }

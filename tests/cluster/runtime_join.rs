@@ -1,6 +1,8 @@
 //! Tests that a running standalone node can join a cluster without a restart.
 
-use serde_json::json;
+use ampora_rest::join::{JOIN_CLUSTER, Join};
+use ampora_rest::problem::Code;
+use ampora_test_kit::refusal;
 
 use crate::AMPORA;
 
@@ -18,16 +20,15 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     let file = file.to_str().unwrap().to_owned();
     let refused = cluster[2].try_run(&["cluster", "join", "--token-file", &file]).failed(1);
     assert!(refused.contains("holds groups"), "{refused}");
-    let join_request = json!({"token": token, "peer_address": "127.0.0.1:1", "discard": true});
-    assert_eq!(cluster[2].get("/groups/own")["name"], "own", "the node is unchanged");
-    let response = cluster[2].post("/cluster/join", &join_request);
+    let join = JOIN_CLUSTER.call().body(&Join { token, peer_address: Some("127.0.0.1:1".to_owned()), discard: true });
+    assert_eq!(cluster[2].group_names(), ["own"], "the node is unchanged");
+    let reply = cluster[2].attempt(&join, None).unwrap();
     // the node tries the unreachable `peer_address` first, then the addresses in the token
-    assert_eq!((response.status, &response["state"]), (202, &json!("joining")), "{response}");
+    assert_eq!((reply.status.as_u16(), &*reply.body.state), (202, "joining"));
     cluster[1].until_member(2, "node 2 is a member", |node| node.live);
-    cluster[2]
-        .until("/groups/shared", "the node has the data of the cluster", |group| group["name"].as_str().map(drop));
+    cluster[2].until_group("shared", "the node has the data of the cluster", |_| true);
     assert_eq!(cluster[2].process.pid(), pid, "the same process");
-    cluster[2].try_get("/groups/own").expect_status(404);
+    assert_eq!(cluster[2].group_names(), ["shared"]);
     let entries = std::fs::read_dir(cluster[2].data_dir()).unwrap();
     let is_set_aside = |name: &str| name.starts_with("set-aside-");
     let set_aside = entries.filter(|entry| {
@@ -35,5 +36,5 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
         is_set_aside(&name.to_string_lossy())
     });
     assert_eq!(set_aside.count(), 1, "its previous data is kept");
-    cluster[2].post("/cluster/join", &join_request).expect_problem(409, "already_member");
+    refusal(cluster[2].try_call(&join), Code::AlreadyMember);
 }

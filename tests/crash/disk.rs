@@ -10,9 +10,13 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use ampora_test_kit::{Node, Program, Response, TIMEOUT, fetch, within};
+use ampora_rest::client::{CallError, Reply};
+use ampora_rest::configurations::{CreatedVersion, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION};
+use ampora_rest::probes::{HealthStatus, SubsystemReport};
+use ampora_rest::problem::Code;
+use ampora_test_kit::{Node, Program, TIMEOUT, refusal, within};
 
-use super::load::{assert_no_blobs, upload};
+use super::load::{assert_no_blobs, is_unanswered, upload};
 use super::mount::Mount;
 
 /// Size of the file system. The server rejects changes when less than a tenth of it (the watermark) is free.
@@ -76,42 +80,37 @@ fn body(n: usize, bytes: usize) -> Vec<u8> {
     body
 }
 
-fn create_config(node: &Node, n: usize, bytes: usize) -> Response {
+fn create_config(node: &Node, n: usize, bytes: usize) -> Result<Reply<CreatedVersion>, CallError> {
     upload(node, &format!("c{n}"), body(n, bytes))
 }
 
 fn has_config(node: &Node, n: usize, bytes: usize) -> bool {
-    let found = node.try_get(&format!("/configurations/c{n}/versions/1"));
-    found["files"][0]["body"].as_str().map(str::as_bytes) == Some(&body(n, bytes)[..])
+    let found = node.try_call(&SHOW_VERSION.at([&format!("c{n}"), "1"]));
+    found.is_ok_and(|found| found.files[0].body.as_ref().is_some_and(|text| text.as_bytes() == body(n, bytes)))
 }
 
-fn storage_status(node: &Node) -> (String, String) {
-    let ready = fetch(&format!("{}/health/ready", node.admin_url()));
-    let part = &ready["parts"]["storage"];
-    let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-    (text(&part["status"]), text(&part["reason"]))
+fn storage(node: &Node) -> SubsystemReport {
+    node.readiness().1.parts.storage
 }
 
 #[test]
 fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
     let disk = Disk::new();
     let node = disk.launch(Program::start_in);
-    create_config(&node, 1, 100_000).expect_status(201);
-    assert_eq!(storage_status(&node).0, "ok");
+    create_config(&node, 1, 100_000).unwrap();
+    assert_eq!(storage(&node).status, HealthStatus::Ok);
     disk.fill(DISK_BYTES / 20);
-    let problem = create_config(&node, 2, 100).expect_problem(503, "unavailable");
-    assert_eq!(problem["retryable"], true);
-    assert_eq!(problem["may_have_taken_effect"], "no");
-    let detail = problem["detail"].as_str().unwrap_or_default();
-    assert!(detail.contains("disk is almost full"), "{problem}");
-    let (state, reason) = storage_status(&node);
-    assert_eq!(state, "degraded");
+    let problem = refusal(create_config(&node, 2, 100), Code::Unavailable);
+    assert_eq!((problem.status, problem.retryable, &*problem.may_have_taken_effect), (503, true, "no"));
+    assert!(problem.detail.contains("disk is almost full"), "{problem:?}");
+    let SubsystemReport { status, reason } = storage(&node);
+    assert_eq!(status, HealthStatus::Degraded);
     assert!(reason.contains("disk is almost full"), "{reason}");
     assert!(has_config(&node, 1, 100_000), "reads still work");
-    assert_eq!(node.try_get("/configurations/c2").status, 404, "the change was rejected");
+    refusal(node.try_call(&SHOW_CONFIGURATION.at(["c2"])), Code::ConfigurationNotFound);
     disk.remove_filler();
-    create_config(&node, 2, 100).expect_status(201);
-    assert_eq!(storage_status(&node).0, "ok");
+    create_config(&node, 2, 100).unwrap();
+    assert_eq!(storage(&node).status, HealthStatus::Ok);
     node.process.assert_running();
     node.kill();
     disk.fill(DISK_BYTES / 20);
@@ -135,10 +134,10 @@ const ATTEMPTS: usize = 20;
 fn write_configs(node: &Node, first: usize) -> Vec<usize> {
     let mut acknowledged = Vec::new();
     for n in (first..).step_by(4) {
-        match create_config(node, n, CONFIG_BYTES).status {
-            201 => acknowledged.push(n),
-            0 => break,
-            _ => {}
+        match create_config(node, n, CONFIG_BYTES) {
+            Ok(_) => acknowledged.push(n),
+            Err(error) if is_unanswered(&error) => break,
+            Err(_) => {}
         }
     }
     acknowledged
@@ -164,8 +163,9 @@ fn exits_on_full_disk(disk: Disk) -> bool {
     let (status, acknowledged) = thread::scope(|scope| {
         let node = &node;
         let clients: Vec<_> = (0..4).map(|first| scope.spawn(move || write_configs(node, first))).collect();
-        let stored = within(TIMEOUT)
-            .try_until("some writes are stored", || node.try_get("/configurations?limit=1000")["items"][8].is_object());
+        let stored = within(TIMEOUT).try_until("some writes are stored", || {
+            node.try_call(&LIST_CONFIGURATIONS.call()).is_ok_and(|list| list.items.len() > 8)
+        });
         // stop just above the watermark, then fill the rest so quickly that the server is unlikely to reject writes in
         // time
         disk.fill(DISK_BYTES / 5);
@@ -189,7 +189,7 @@ fn exits_on_full_disk(disk: Disk) -> bool {
     for n in acknowledged {
         assert!(has_config(&node, n, CONFIG_BYTES), "lost c{n}");
     }
-    create_config(&node, 1_000_000, 100).expect_status(201);
+    create_config(&node, 1_000_000, 100).unwrap();
     assert_no_blobs(&disk.path_from_outside());
     true
 }

@@ -6,11 +6,14 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use ampora_test_kit::{Api, Node, Response, send};
+use ampora_rest::client::{CallError, Reply};
+use ampora_rest::configurations::{CREATE_VERSION, CreatedVersion, SHOW_VERSION};
+use ampora_rest::dispatches::{LIST_DISPATCHES, SHOW_DISPATCH};
+use ampora_rest::groups::{PutGroup, SHOW_GROUP};
+use ampora_rest::problem::Code;
+use ampora_test_kit::{Api, Node, requests};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use reqwest::Method;
-use serde_json::{Value, json};
 
 /// A configuration body that is generated from a seed.
 #[derive(Clone, Copy, Debug)]
@@ -50,16 +53,16 @@ impl Body {
 #[derive(Default)]
 pub(crate) struct WriteResults {
     /// Acknowledged versions by configuration and number.
-    pub(crate) versions: BTreeMap<(String, u64), (Body, String)>,
+    pub(crate) versions: BTreeMap<(String, u32), (Body, String)>,
     /// Groups by name, with the last acknowledged and the last requested priority.
-    pub(crate) groups: BTreeMap<String, (i64, i64)>,
+    pub(crate) groups: BTreeMap<String, (i32, i32)>,
     /// Dispatches by idempotency key.
     pub(crate) dispatches: BTreeMap<String, String>,
     /// The idempotency key of a dispatch request that got no response.
     pub(crate) pending_key: Option<String>,
     dispatch_count: u64,
     uploads: u64,
-    priority: i64,
+    priority: i32,
 }
 
 /// Number of versions per configuration. This is below the retention limit, so all acknowledged versions must exist.
@@ -95,16 +98,10 @@ impl Client {
         let body = Body::random(&mut self.rng);
         let name = format!("c{}-{}-{round}", self.name, self.results.uploads / VERSIONS_PER_CONFIG);
         self.results.uploads += 1;
-        let created = answered(upload(api, &name, body.text()))?.expect_status(201);
-        self.record_version(name, body, &created);
-        Some(())
-    }
-
-    fn record_version(&mut self, name: String, body: Body, created: &Value) {
-        let number = created["version"].as_u64().unwrap();
-        let hash = created["hash"].as_str().unwrap().to_owned();
-        let before = self.results.versions.insert((name, number), (body, hash));
+        let created = answered(upload(api, &name, body.text()), &[201])?.version;
+        let before = self.results.versions.insert((name, created.version), (body, created.hash));
         assert!(before.is_none(), "a version number was used twice");
+        Some(())
     }
 
     fn put_group(&mut self, api: &Api) -> Option<()> {
@@ -113,8 +110,8 @@ impl Client {
         let priority = self.results.priority;
         let priorities = self.results.groups.entry(name.clone()).or_insert((0, 0));
         priorities.1 = priority;
-        answered(api.put(&format!("/groups/{name}"), &json!({"selector": "env=prod", "priority": priority})))?
-            .expect_success();
+        let change = PutGroup { priority: Some(priority), ..requests::selecting("env=prod") };
+        answered(api.attempt(&requests::put_group(&name, &change), None), &[200, 201])?;
         priorities.0 = priority;
         Some(())
     }
@@ -139,21 +136,30 @@ impl Client {
 }
 
 /// Creates a version of a configuration from the bytes of a YAML file.
-pub(crate) fn upload(api: &Api, name: &str, yaml: Vec<u8>) -> Response {
-    let request = api.request(Method::POST, &format!("/configurations/{name}/versions"), &Value::Null);
-    send(request.header("content-type", "text/yaml").body(yaml))
+pub(crate) fn upload(api: &Api, name: &str, yaml: Vec<u8>) -> Result<Reply<CreatedVersion>, CallError> {
+    api.attempt(&CREATE_VERSION.at([name]).raw_body("text/yaml", yaml.into()), None)
 }
 
-/// Returns the response, or `None` if it is missing or truncated because the process was killed.
-fn answered(response: Response) -> Option<Response> {
-    (response.status != 0).then_some(response)
+/// Returns whether a call has no complete response, as happens when the process ends.
+pub(crate) fn is_unanswered(error: &CallError) -> bool {
+    matches!(error, CallError::Unreachable { .. } | CallError::NoResponse { .. })
+}
+
+/// Returns the body of a response, which must have one of these statuses, or `None` if the process was killed.
+#[track_caller]
+fn answered<R>(result: Result<Reply<R>, CallError>, statuses: &[u16]) -> Option<R> {
+    if result.as_ref().is_err_and(is_unanswered) {
+        return None;
+    }
+    let reply = result.unwrap();
+    assert!(statuses.contains(&reply.status.as_u16()), "{} {}", reply.status, reply.json);
+    Some(reply.body)
 }
 
 /// Creates a dispatch for a selector that matches no agent. The dispatch finishes immediately and remains visible.
 fn create_dispatch(api: &Api, key: &str) -> Option<String> {
-    let body = json!({"action": {"restart": {}}, "target": {"selector": "env=none"}});
-    let created = answered(api.keyed(Method::POST, "/dispatches", &body, key))?.expect_status(202);
-    created["id"].as_str().map(str::to_owned)
+    let restart = requests::restart(requests::agents_of("env=none"));
+    Some(answered(api.attempt(&restart, Some(key)), &[202])?.summary.id)
 }
 
 /// Checks that a client's acknowledged changes exist. Only versions from `round` are checked, or all if it is 0.
@@ -161,25 +167,22 @@ pub(crate) fn verify(api: &Api, results: &WriteResults, round: usize) {
     let round_suffix = format!("-{round}");
     for ((name, number), (body, hash)) in &results.versions {
         if round == 0 || name.ends_with(&round_suffix) {
-            let path = format!("/configurations/{name}/versions/{number}");
-            let found = api.try_get(&path);
-            assert_eq!(found.status, 200, "lost {name} {number}");
-            assert_eq!(found["hash"].as_str(), Some(&**hash));
-            let bytes = found["files"][0]["body"].as_str().expect("text").as_bytes();
+            let found = api.try_call(&SHOW_VERSION.at([name, &number.to_string()]));
+            let found = found.unwrap_or_else(|error| panic!("lost {name} {number}: {error}"));
+            assert_eq!(found.hash, *hash);
+            let bytes = found.files[0].body.as_ref().expect("text").as_bytes();
             assert!(bytes == body.text(), "{name} {number} has different content");
         }
     }
     for (name, (acknowledged, requested)) in &results.groups {
-        let found = api.try_get(&format!("/groups/{name}"));
-        if *acknowledged > 0 || found.status != 404 {
-            assert_eq!(found.status, 200, "lost {name}");
-            let priority = found["priority"].as_i64().unwrap();
-            assert!((*acknowledged..=*requested).contains(&priority), "{name}: {priority}");
+        match api.try_call(&SHOW_GROUP.at([name])) {
+            Ok(group) => assert!((*acknowledged..=*requested).contains(&group.priority), "{name}: {}", group.priority),
+            Err(CallError::Refused(problem)) if *acknowledged == 0 && problem.is(Code::GroupNotFound) => {}
+            Err(error) => panic!("lost {name}: {error}"),
         }
     }
     for (key, id) in &results.dispatches {
-        let found = api.try_get(&format!("/dispatches/{id}"));
-        assert_eq!(found.status, 200, "lost dispatch {id} of {key}");
+        api.try_call(&SHOW_DISPATCH.at([id])).unwrap_or_else(|error| panic!("lost dispatch {id} of {key}: {error}"));
     }
 }
 
@@ -192,8 +195,8 @@ pub(crate) fn verify_all(api: &Api, clients: &mut [Client]) -> usize {
         versions += client.results.versions.len();
         dispatches += client.results.dispatches.len();
     }
-    let pages = api.pages("/dispatches?limit=1000");
-    let stored: usize = pages.iter().map(|page| page["items"].as_array().unwrap().len()).sum();
+    let pages = api.read_pages(&LIST_DISPATCHES.call().limit(1000));
+    let stored: usize = pages.iter().map(|page| page.items.len()).sum();
     assert_eq!(stored, dispatches, "one dispatch for each key");
     println!("{versions} versions and {dispatches} dispatches were acknowledged");
     versions

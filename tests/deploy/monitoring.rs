@@ -134,7 +134,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     prometheus.wait_for_alerts(&["NotScraped"]);
     prometheus.scrape(&cluster);
     let region = AMPORA.cluster_of_one(&[]);
-    crate::regions::connect(&region, "eu", &cluster, &json!({"name": "us"}));
+    crate::regions::connect(&region, "eu", &cluster, &ampora_test_kit::requests::invitation("us"));
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trigger_agent_alerts(&prometheus, &cluster);
     trigger_postgres_alerts(&prometheus, &cluster, &postgres, &url);

@@ -8,7 +8,7 @@ use ampora_test_kit::{Cluster, TIMEOUT, within};
 use rcgen::{CertificateParams, KeyPair};
 
 use super::setup::{
-    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_page,
+    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history, history_of_kinds,
     postgres_setting, wait_for_agents, wait_for_degraded, wait_for_export,
 };
 use super::tables::Tables;
@@ -33,7 +33,7 @@ fn assert_exports_once(cluster: &Cluster, tables: &Tables<'_>) {
     fleet.stop();
     tables.wait_for_events("disconnected", before + AGENTS as u64);
     tables.assert_complete();
-    assert_eq!(history_page(&cluster[1], &uid, "kind=connected")["complete"], true);
+    assert!(cluster[1].read(&history_of_kinds(&uid, "connected")).complete);
 }
 
 #[test]
@@ -105,8 +105,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     let fleet = Fleet::quiet(AGENTS, &cluster[1]);
     let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
     assert_operational(&cluster[1], &uid);
-    let path = format!("/agents/{uid}/history");
-    cluster[1].until(&path, "the history is available", |page| page["items"][0]["at"].as_str().map(drop));
+    cluster[1].call_until(&history(&uid), "the history is available", |page| !page.items.is_empty());
     wait_for_degraded(&cluster[1], &["version 999"]);
     let history_tables = ["agent_status_history", "audit_events", "dispatch_envelopes", "agent_latest"];
     for table in history_tables {

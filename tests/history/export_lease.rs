@@ -1,6 +1,7 @@
 //! Only the node that holds a lease exports the audit log to Postgres. That node may be paused at any moment without
 //! noticing. Each new holder has a higher fence, a number by which writes of earlier holders are rejected.
 
+use ampora_rest::cluster::{LIST_LEASES, LeaseList, NamedLease};
 use ampora_simulate::Profile;
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::{Cluster, Signal, TIMEOUT, eventually, within};
@@ -17,41 +18,26 @@ const AGENTS: usize = 30;
 
 const EXPORT_LEASE: &str = "history-export";
 
-/// Returns the holder of the lease and its fence.
-fn lease(cluster: &Cluster, slot: u64) -> (u64, u64) {
-    let mut found = None;
-    let path = "/cluster/leases?consistent=true";
-    cluster[slot].until(path, "a node exports the audit log", |leases| {
-        let mut leases = leases["items"].as_array()?.iter();
-        let lease = leases.find(|lease| lease["name"] == EXPORT_LEASE && lease["held"] == true)?;
-        found = lease["node_id"].as_u64().zip(lease["fence"].as_u64());
-        found.map(drop)
-    });
-    found.expect("set by the successful check")
+fn export_lease(leases: &LeaseList) -> Option<&NamedLease> {
+    leases.items.iter().find(|lease| &*lease.name == EXPORT_LEASE)
 }
 
 /// Pauses the node that holds the lease. Returns that node's ID, its fence, and the ID of another, running node.
 fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
     eventually("the holder of the lease is paused", || {
-        let (node, fence) = lease(cluster, 1);
+        let is_held = |leases: &LeaseList| export_lease(leases).is_some_and(|lease| lease.held);
+        let leases = cluster[1].call_until(&LIST_LEASES.call().consistent(), "a node exports the audit log", is_held);
+        let &NamedLease { node_id: node, fence, .. } = export_lease(&leases)?;
         let other = cluster.other_node(node);
         cluster[node].process.signal(Signal::STOP);
         // the node may have lost the lease a moment ago
-        let leases = cluster[other].get("/cluster/leases");
-        let mut leases = leases["items"].as_array()?.iter();
-        let lease = leases.find(|lease| lease["name"] == EXPORT_LEASE)?;
-        if lease["node_id"] == node && lease["fence"] == fence {
+        let leases = cluster[other].read(&LIST_LEASES.call());
+        if export_lease(&leases).is_some_and(|lease| (lease.node_id, lease.fence) == (node, fence)) {
             return Some((node, fence, other));
         }
         cluster[node].process.signal(Signal::CONT);
         None
     })
-}
-
-/// Returns the number of audit records.
-fn audit_record_count(cluster: &Cluster, slot: u64) -> u64 {
-    let newest = cluster[slot].get("/audit?limit=1");
-    newest["items"][0]["seq"].as_u64().unwrap()
 }
 
 #[test]
@@ -67,10 +53,10 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
     wait_for_export(&cluster[1]);
     for (round, uid) in uids.iter().take(2).enumerate() {
         cluster[1].put_group_within(TIMEOUT, &format!("before-{round}"));
-        let dispatch = cluster[1].restart_agent(uid);
+        let dispatch = cluster[1].restart(uid);
         // Freezing the agent's owner during the restart would leave its outcome unknown.
-        cluster[1].until(&dispatch, "the restart has succeeded", |view| view["counts"]["succeeded"] == 1);
-        let records_before = audit_record_count(&cluster, 1);
+        cluster[1].until_delivered(&dispatch);
+        let records_before = cluster[1].audit_seq();
         within(2 * TIMEOUT).until("the first holder exports everything", || {
             tables.exist() && tables.verified_audit_records() >= records_before
         });
@@ -78,7 +64,7 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
         for change in 0..CHANGES {
             cluster[other].put_group_within(TIMEOUT, &format!("group-{round}-{change}"));
         }
-        let records_after = audit_record_count(&cluster, other);
+        let records_after = cluster[other].audit_seq();
         within(2 * TIMEOUT)
             .until("another node continues the export", || tables.verified_audit_records() >= records_after);
         assert!(tables.number(&fence) > old_fence, "the new holder has a newer fence");
@@ -88,6 +74,6 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
     }
     let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
     eventually("both restarts", || tables.number(envelopes) == 2);
-    eventually("every record", || tables.verified_audit_records() == audit_record_count(&cluster, 1));
+    eventually("every record", || tables.verified_audit_records() == cluster[1].audit_seq());
     fleet.leave();
 }

@@ -9,7 +9,7 @@ use ampora_test_kit::postgres::{Database, Listen, PASSWORD, Server, Version};
 use ampora_test_kit::{TIMEOUT, within};
 
 use super::setup::{
-    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_page,
+    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_of_kinds,
     postgres_setting, wait_for_agents, wait_for_degraded, wait_for_export,
 };
 use super::tables::{Tables, dropped};
@@ -57,8 +57,8 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
         tables.wait_for_events("disconnected", agents as u64);
         tables.assert_counters_match(&cluster, 1);
         tables.assert_complete();
-        let page = history_page(&cluster[1], &uids[0], "kind=connected,disconnected");
-        assert_eq!(page["complete"], true, "{page}");
+        let page = cluster[1].read(&history_of_kinds(&uids[0], "connected,disconnected"));
+        assert!(page.complete, "{page:?}");
         assert_no_password_logged(&cluster[1]);
     }
 }

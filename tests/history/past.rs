@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ampora_rest::agents::{AgentState, FORGET_AGENT, PastAgent, PastAgentList};
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::{Agent, Cluster, eventually};
-use serde_json::{Value, json};
 
 use super::setup::postgres_setting;
 use super::tables::Tables;
@@ -14,11 +14,18 @@ use crate::AMPORA;
 const NOW: &str = "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.MS\"Z\"')";
 
 /// Returns the fleet at a past time, as printed by `agents list --at`, keyed by instance UID.
-fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
+fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, PastAgent> {
     let text = cluster[1].run(&["agents", "list", "--at", time, "-o", "json"]);
-    let list: Value = serde_json::from_str(&text).unwrap();
-    let items = list["items"].as_array().unwrap().iter();
-    items.map(|agent| (agent["instance_uid"].as_str().unwrap().to_owned(), agent.clone())).collect()
+    let list: PastAgentList = serde_json::from_str(&text).unwrap();
+    list.items.into_iter().map(|agent| (agent.instance_uid.to_string(), agent)).collect()
+}
+
+/// Asserts that an agent was connected, with this health and this value of the label `conf`.
+#[track_caller]
+fn assert_connected(agent: &PastAgent, is_healthy: bool, conf: &str) {
+    assert_eq!(agent.state, AgentState::Connected.into(), "{agent:?}");
+    assert_eq!(agent.health.as_ref().unwrap()["healthy"], is_healthy, "{agent:?}");
+    assert_eq!(agent.labels["conf"], conf, "{agent:?}");
 }
 
 #[test]
@@ -46,23 +53,19 @@ fn past_states_are_returned_after_agents_change_and_are_removed() {
         tables.number(disconnected_sql) == 1
     });
     let after_disconnect = tables.sql(NOW);
-    cluster[1].delete(&format!("/agents/{first_uid}")).expect_status(204);
+    cluster[1].call(&FORGET_AGENT.at([&first_uid]));
 
-    assert_eq!(fleet_at(&cluster, &before), BTreeMap::new());
+    assert_eq!(fleet_at(&cluster, &before).len(), 0);
     let snapshot = fleet_at(&cluster, &while_healthy);
     assert_eq!(snapshot.keys().collect::<Vec<_>>(), [&first_uid]);
-    let agent = &snapshot[&first_uid];
-    let actual = (&agent["state"], &agent["health"]["healthy"], &agent["labels"]["conf"]);
-    assert_eq!(actual, (&json!("connected"), &json!(true), &json!("one")), "{agent}");
-    assert_eq!(agent["owner_node"], 1);
+    assert_connected(&snapshot[&first_uid], true, "one");
+    assert_eq!(snapshot[&first_uid].owner_node, Some(1));
     let snapshot = fleet_at(&cluster, &while_unhealthy);
     assert_eq!(snapshot.len(), 2);
-    let agent = &snapshot[&first_uid];
-    let actual = (&agent["state"], &agent["health"]["healthy"], &agent["labels"]["conf"]);
-    assert_eq!(actual, (&json!("connected"), &json!(false), &json!("two")), "{agent}");
+    assert_connected(&snapshot[&first_uid], false, "two");
     let snapshot = fleet_at(&cluster, &after_disconnect);
-    assert_eq!(snapshot[&first_uid]["state"], "disconnected");
-    assert_eq!(snapshot[&second_uid]["state"], "connected");
+    assert_eq!(snapshot[&first_uid].state, AgentState::Disconnected.into());
+    assert_eq!(snapshot[&second_uid].state, AgentState::Connected.into());
     let table = cluster[1].run(&["agents", "list", "--at", &while_unhealthy]);
     assert!(table.contains(&first_uid) && table.contains("connected"), "{table}");
 }

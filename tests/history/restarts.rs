@@ -3,7 +3,7 @@
 use ampora_test_kit::postgres::{Database, Listen, Server, Version};
 use ampora_test_kit::{Signal, eventually};
 
-use super::setup::{history_page, postgres_setting, wait_for_agents, wait_for_export};
+use super::setup::{history, history_of_kinds, postgres_setting, wait_for_agents, wait_for_export};
 use super::tables::Tables;
 use crate::AMPORA;
 use crate::simulated::Fleet;
@@ -22,20 +22,16 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     // With Postgres stopped, new events exist only in the node's local files (the spool) when it is killed.
     server.stop();
     let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
-    let health_page = || history_page(&cluster[1], &uid, "limit=1000&kind=health");
-    let count_before = health_page()["items"].as_array().unwrap().len();
-    eventually("more events are flushed", || {
-        let items = health_page()["items"].as_array()?.len();
-        (items > count_before + 2).then_some(())
-    });
-    let spooled = health_page()["items"].as_array().unwrap().clone();
+    let health_events = || cluster[1].read(&history_of_kinds(&uid, "health").limit(1000)).items;
+    let count_before = health_events().len();
+    eventually("more events are flushed", || health_events().len() > count_before + 2);
+    let newest = health_events()[0].seq;
     cluster.kill(1);
     fleet.leave();
     server.start_again();
 
     cluster.start_again(1);
     wait_for_export(&cluster[1]);
-    let newest = spooled[0]["seq"].as_u64().unwrap();
     let condition = format!("stream = '{first_stream}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
     eventually("the events that were flushed before the kill are in the table", || tables.number(&sql) == 1);
@@ -66,31 +62,23 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let mut cluster = AMPORA.cluster_of_one(&[]);
     let fleet = Fleet::chatty(AGENTS, &cluster[1]);
     let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
-    let health_path = format!("/agents/{uid}/history?kind=health");
-    cluster[1].until(&health_path, "some health events", |page| (page["items"].as_array()?.len() > 2).then_some(()));
+    cluster[1].call_until(&history_of_kinds(&uid, "health"), "some health events", |page| page.items.len() > 2);
     fleet.stop();
-    let disconnects_path = format!("/agents/{uid}/history?kind=disconnected");
-    cluster[1].until(&disconnects_path, "the disconnect is recorded", |page| {
-        (page["items"].as_array()?.len() == 1).then_some(())
+    cluster[1].call_until(&history_of_kinds(&uid, "disconnected"), "the disconnect is recorded", |page| {
+        page.items.len() == 1
     });
-    let audit = cluster[1].get("/audit?limit=1000")["items"].clone();
-    let audit = audit.as_array().unwrap().len() as u64;
-    let page = history_page(&cluster[1], &uid, "limit=1000");
-    let local_events: Vec<_> =
-        { page["items"].as_array().unwrap().iter() }.map(|item| (item["kind"].clone(), item["seq"].clone())).collect();
+    let audit = cluster[1].audit_seq();
+    let local_events = cluster[1].read(&history(&uid).limit(1000)).items;
     cluster.stop(1);
 
     cluster.start(1, &[&postgres_setting(&database.url)]);
     wait_for_export(&cluster[1]);
     tables.wait_for_events("disconnected", AGENTS as u64);
     let table = exported_events(server, &database, &uid);
-    assert_eq!(
-        local_events,
-        { table.iter() }.map(|(kind, seq)| (kind.as_str().into(), (*seq).into())).collect::<Vec<_>>()
-    );
+    assert_eq!(Vec::from_iter(local_events.iter().map(|item| (item.kind.clone(), item.seq))), table);
     tables.assert_complete();
     eventually("the complete audit log", || tables.verified_audit_records() >= audit);
-    assert_eq!(history_page(&cluster[1], &uid, "limit=1000")["items"], page["items"]);
+    assert_eq!(cluster[1].read(&history(&uid).limit(1000)).items, local_events);
 }
 
 #[test]
@@ -109,10 +97,8 @@ fn disconnects_caused_by_a_shutdown_are_in_history_after_a_restart() {
         fleet.leave();
         cluster.start_again(1);
         for uid in uids.iter().take(5) {
-            let path = format!("/agents/{uid}/history?limit=1");
-            cluster[1].until(&path, "the last event is a drain", |page| {
-                let last = &page["items"][0];
-                last["kind"] == "disconnected" && last["body"]["reason"] == "drained"
+            cluster[1].call_until(&history(uid).limit(1), "the last event is a drain", |page| {
+                page.items.first().is_some_and(|last| last.kind == "disconnected" && last.body["reason"] == "drained")
             });
         }
         if !settings.is_empty() {

@@ -4,7 +4,7 @@
 //! its audit records from those of the original cluster.
 
 use ampora_test_kit::postgres::{Server, Version};
-use ampora_test_kit::{Cluster, TIMEOUT, eventually, within};
+use ampora_test_kit::{TIMEOUT, eventually, within};
 use serde_json::Value;
 
 use super::setup::{assert_operational, postgres_setting, wait_for_agents, wait_for_export};
@@ -13,11 +13,6 @@ use crate::AMPORA;
 use crate::simulated::Fleet;
 
 const AGENTS: usize = 10;
-
-fn newest_audit_seq(cluster: &Cluster, slot: u64) -> u64 {
-    let page = cluster[slot].get("/audit?limit=1");
-    page["items"][0]["seq"].as_u64().unwrap()
-}
 
 #[test]
 fn each_record_and_delivery_is_written_once_despite_a_restore() {
@@ -31,11 +26,11 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     assert_operational(&cluster[1], &uids[1]);
     let file = cluster.home_of(1).join("fleet.backup");
     let file = file.to_str().unwrap().to_owned();
-    let seq_before_save = newest_audit_seq(&cluster, 1);
+    let seq_before_save = cluster[1].audit_seq();
     cluster[1].run(&["backup", "save", &file]);
     assert_operational(&cluster[1], &uids[2]);
     assert_operational(&cluster[1], &uids[3]);
-    let audit_seq = newest_audit_seq(&cluster, 1);
+    let audit_seq = cluster[1].audit_seq();
     let deliveries_sql = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
     eventually("the first cluster's records are exported", || {
         let is_exported = tables.exist() && tables.verified_audit_records() == audit_seq;
@@ -52,7 +47,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let fleet = Fleet::quiet(AGENTS, &cluster[2]);
     assert_operational(&cluster[2], &uids[4]);
     assert_operational(&cluster[2], &uids[5]);
-    let last = newest_audit_seq(&cluster, 2);
+    let last = cluster[2].audit_seq();
     let newest_sql = format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
     eventually("the second cluster's records are exported", || {
         tables.number(&newest_sql) == last && tables.number(deliveries_sql) == 6
@@ -78,7 +73,7 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     assert_operational(&cluster[1], &uids[0]);
     assert_operational(&cluster[1], &uids[1]);
     let wait_until_exported = || {
-        let audit_seq = newest_audit_seq(&cluster, 1);
+        let audit_seq = cluster[1].audit_seq();
         let deliveries_sql = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
         within(2 * TIMEOUT).until("all deliveries", || {
             let is_exported = tables.exist() && tables.verified_audit_records() == audit_seq;
@@ -110,7 +105,7 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
     for group in 0..20 {
         cluster[1].put_group(&format!("lost-{group}"));
     }
-    let audit_seq = newest_audit_seq(&cluster, 1);
+    let audit_seq = cluster[1].audit_seq();
     eventually("the node's records are exported", || tables.exist() && tables.verified_audit_records() == audit_seq);
     cluster.kill(1);
     cluster.restore_disk(1, &copy);

@@ -3,9 +3,12 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+use ampora_rest::agents::{AgentListQuery, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
+use ampora_rest::dispatches::SHOW_DISPATCH;
+use ampora_rest::endpoint::Call;
+use ampora_rest::probes::{HealthStatus, SubsystemReport};
 use ampora_test_kit::postgres::PASSWORD;
-use ampora_test_kit::{Node, TIMEOUT, eventually, fetch, within};
-use serde_json::Value;
+use ampora_test_kit::{Node, TIMEOUT, eventually, requests, runs, within};
 
 /// Time limit for changes by operators on a busy machine, regardless of the state of Postgres. A change that waited
 /// for Postgres would take 12 to 15 seconds.
@@ -28,24 +31,22 @@ pub(crate) enum ExpectedResponses {
     Either,
 }
 
-/// Returns the status and reason of the `history` part of the readiness report. Asserts that the node is ready,
+/// Returns the `history` part of the readiness report. Asserts that the node is ready,
 /// because problems with history must not affect readiness.
-pub(crate) fn history_status(node: &Node) -> (String, String) {
-    let url = format!("{}/health/ready", node.admin_url());
-    let report =
-        eventually("the node has started", || Some(fetch(&url)).filter(|report| report["status"] != "starting"))
-            .expect_status(200);
-    let part = &report["parts"]["history"];
-    let text = |field: &str| part[field].as_str().unwrap_or_default().to_owned();
-    (text("status"), text("reason"))
+fn history_status(node: &Node) -> SubsystemReport {
+    let (status, report) = eventually("the node has started", || {
+        Some(node.readiness()).filter(|(_, report)| report.status != HealthStatus::Starting)
+    });
+    assert_eq!(status, 200, "{report:?}");
+    report.parts.history
 }
 
 /// Waits until history is degraded for a reason that contains one of these texts.
 pub(crate) fn wait_for_degraded(node: &Node, reasons: &[&str]) -> String {
     let reason = within(2 * TIMEOUT).until("history is degraded for the expected reason", || {
-        let (state, reason) = history_status(node);
-        let is_expected = state == "degraded" && reasons.iter().any(|text| reason.contains(text));
-        if is_expected { Ok(reason) } else { Err(format!("{state}: {reason}")) }
+        let SubsystemReport { status, reason } = history_status(node);
+        let is_expected = status == HealthStatus::Degraded && reasons.iter().any(|text| reason.contains(text));
+        if is_expected { Ok(reason) } else { Err(format!("{status}: {reason}")) }
     });
     let status = node.run(&["status"]);
     assert!(status.contains("degraded"), "{status}");
@@ -58,8 +59,8 @@ pub(crate) fn wait_for_degraded(node: &Node, reasons: &[&str]) -> String {
 /// Waits until history is exported as configured.
 pub(crate) fn wait_for_export(node: &Node) {
     within(2 * TIMEOUT).until("history is exported", || {
-        let (state, reason) = history_status(node);
-        (state == "ok").then_some(()).ok_or(reason)
+        let SubsystemReport { status, reason } = history_status(node);
+        (status == HealthStatus::Ok).then_some(()).ok_or(reason)
     });
 }
 
@@ -72,18 +73,23 @@ pub(crate) fn assert_no_password_logged(node: &Node) {
 
 /// Waits until `count` agents are connected and have reported their description. Returns their instance UIDs.
 pub(crate) fn wait_for_agents(node: &Node, count: usize) -> Vec<String> {
+    let connected = AgentListQuery { state: Some("connected".to_owned()), ..AgentListQuery::default() };
     eventually("all agents are served", || {
-        let pages = node.pages("/agents?state=connected&limit=1000");
-        let agents = pages.iter().flat_map(|page| page["items"].as_array().unwrap());
-        let described = agents.filter(|agent| !agent["name"].is_null());
-        let uids: Vec<_> = described.map(|agent| agent["instance_uid"].as_str().unwrap().to_owned()).collect();
+        let pages = node.read_pages(&requests::list_agents().query(&connected).limit(1000));
+        let uids: Vec<_> =
+            pages.iter().flat_map(|page| &page.items).map(|agent| agent.instance_uid.to_string()).collect();
         (uids.len() == count).then_some(uids)
     })
 }
 
-/// Returns a page of an agent's history.
-pub(crate) fn history_page(node: &Node, uid: &str, query: &str) -> Value {
-    node.get(&format!("/agents/{uid}/history?{query}"))
+/// Asks for an agent's history.
+pub(crate) fn history(uid: &str) -> Call<HistoryList, HistoryQuery> {
+    LIST_AGENT_HISTORY.at([uid])
+}
+
+/// Asks for an agent's events of some kinds, which are separated by commas.
+pub(crate) fn history_of_kinds(uid: &str, kinds: &str) -> Call<HistoryList, HistoryQuery> {
+    history(uid).query(&HistoryQuery { kind: Some(kinds.to_owned()), ..HistoryQuery::default() })
 }
 
 /// Checks that an operator can create a group and restart an agent in the usual time.
@@ -101,34 +107,28 @@ pub(crate) fn assert_operational(node: &Node, uid: &str) {
 
 fn restart_agent(node: &Node, uid: &str) {
     node.put_group(&format!("meanwhile-{}", &uid[28..]));
-    let path = node.restart_agent(uid);
-    node.until(&path, "the restart", |view| view["counts"]["succeeded"] == 1);
+    node.call_until(&SHOW_DISPATCH.at([&node.restart(uid)]), "the restart", |view| view.summary.counts.succeeded == 1);
 }
 
 fn change_configuration(node: &Node, uid: &str, attempt: usize) {
     let (name, selector) = (&uid[28..], format!("service.instance.id={uid}"));
     let text = format!("again: {attempt}\n");
     let hash = node.assign_to(&format!("again-{name}"), &selector, &text);
-    let path = format!("/agents/{uid}");
-    node.until(&path, "the agent runs the desired configuration", |view| {
-        let config = &view["config"];
-        config["reported_hash"] == hash && config["status"] == "applied"
-    });
+    node.until_agent(uid, "the agent runs the desired configuration", |view| runs(view, &hash));
 }
 
 /// Checks that the latest events of an agent can be read regardless of the state of Postgres, and that the page's
 /// `complete` flag matches `responses`.
 pub(crate) fn assert_recent_events(node: &Node, uid: &str, responses: ExpectedResponses) {
-    let path = format!("/agents/{uid}/history?limit=5");
     // earlier events may only be in Postgres, but the agent reports a new one every second
     eventually("the latest event is available", || {
-        let page = node.get(&path);
+        let page = node.read(&history(uid).limit(5));
         match responses {
-            ExpectedResponses::Complete => assert_eq!(page["complete"], true, "{page}"),
-            ExpectedResponses::Incomplete => assert_eq!(page["complete"], false, "{page}"),
+            ExpectedResponses::Complete => assert!(page.complete, "{page:?}"),
+            ExpectedResponses::Incomplete => assert!(!page.complete, "{page:?}"),
             ExpectedResponses::Either => {}
         }
-        page["items"][0]["at"].as_str().map(drop)
+        !page.items.is_empty()
     });
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ampora_test_kit::{Stopwatch, within};
+use ampora_rest::agents::AgentState;
+use ampora_test_kit::{Stopwatch, runs_desired, within};
 
 use super::clients::{Supervisor, Transport};
 use super::library::{Agent, Library};
@@ -82,17 +83,11 @@ impl Clients {
     fn wait_for_config(&self, testbed: &Testbed, marker: &str) {
         let expected = LIBRARIES.len() + 1;
         within(RECOVERY_TIMEOUT).until("all agents are configured", || {
-            let records = testbed.agents();
+            let records = testbed.node.agents();
             let pending = records.iter().filter(|record| {
-                let config = &record["config"];
-                record["state"] != "connected"
-                    || record["agent_type"] == ""
-                    || !config["desired_hash"].is_string()
-                    || config["reported_hash"] != config["desired_hash"]
-                    || config["status"] != "applied"
+                record.state != AgentState::Connected.into() || record.agent_type.is_empty() || !runs_desired(record)
             });
-            let pending: Vec<_> =
-                pending.map(|record| format!("{} {:#}", record["agent_type"], record["config"])).collect();
+            let pending: Vec<_> = pending.map(|record| format!("{} {:#?}", record.agent_type, record.config)).collect();
             let outdated = self.agents.iter().map(|(agent, _)| agent);
             let outdated = outdated.filter(|agent| !agent.applied_config().contains(marker));
             let outdated: Vec<_> = outdated.map(|agent| agent.library).collect();
@@ -100,15 +95,13 @@ impl Clients {
                 .then_some(())
                 .ok_or_else(|| format!("{} known, late: {pending:#?}, {outdated:?}", records.len()))
         });
-        let records = testbed.agents();
+        let records = testbed.node.agents();
         for (agent, uid) in &self.agents {
             agent.assert_no_errors();
-            let has_uid = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
-            assert!(records.iter().any(|record| has_uid(&record)), "{agent:?}");
+            assert!(records.iter().any(|record| record.instance_uid.to_string() == *uid), "{agent:?}");
         }
-        let supervisor = records.iter().find(|record| record["agent_type"] == "otelcol");
-        let uid = supervisor.unwrap()["instance_uid"].as_str().unwrap();
-        testbed.wait_effective(uid, marker);
+        let supervisor = records.iter().find(|record| &*record.agent_type == "otelcol");
+        testbed.wait_effective(&supervisor.unwrap().instance_uid.to_string(), marker);
         assert!(self.supervisor.collector().is_some());
     }
 }

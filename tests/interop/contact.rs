@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use ampora_test_kit::TIMEOUT;
+use ampora_rest::agents::{AgentListQuery, SHOW_AGENT_HEALTH, SHOW_COMPONENTS};
+use ampora_test_kit::{is_healthy, requests};
 use serde_json::Value;
 
 use super::clients::{CollectorVersion, Supervisor, Transport};
@@ -12,7 +13,7 @@ use super::testbed::{PIPELINE_SECRET, POLL_TIMEOUT, Testbed, pipeline};
 /// so hitting it every time indicates a bug.
 const ATTEMPTS_MAX: usize = 4;
 
-/// Checks the description that every agent reports in its first messages.
+/// Checks the description that every agent reports in its first messages, with the names of the JSON fields.
 pub(crate) fn assert_described(agent: &Value, transport: Transport, collector_version: CollectorVersion) {
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
@@ -25,35 +26,34 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, collector_ve
 
 /// Checks that the API lists the collector's components, grouped by kind.
 pub(crate) fn assert_components(testbed: &Testbed, uid: &str) {
-    let path = format!("/agents/{uid}/components");
     // An agent first reports only the hash of its components.
-    let response = testbed.node.until(&path, "components are known", |response| !response["components"].is_null());
-    assert!(response["hash"].is_string(), "{response:#}");
-    let components = response["components"].to_string();
+    let response = testbed
+        .node
+        .call_until(&SHOW_COMPONENTS.at([uid]), "components are known", |response| !response.components.is_null());
+    assert!(response.hash.is_some(), "{response:#?}");
+    let components = response.components.to_string();
     for name in ["otlp", "nop", "batch", "debug", "opamp"] {
-        assert!(components.contains(name), "no {name} in {response:#}");
+        assert!(components.contains(name), "no {name} in {response:#?}");
     }
     for kind in ["receivers", "processors", "exporters", "extensions"] {
-        let parts = &response["components"][kind];
-        assert!(parts.is_object(), "no {kind} in {response:#}");
+        let parts = &response.components[kind];
+        assert!(parts.is_object(), "no {kind} in {response:#?}");
     }
 }
 
 /// Checks the health of an agent with one trace pipeline.
 pub(crate) fn assert_health_tree(testbed: &Testbed, uid: &str) {
-    let path = format!("/agents/{uid}/health");
-    testbed.node.until(&path, "the pipeline is in the health tree", |health| {
-        health["healthy"] == true
-            && health["start_time"].is_string()
-            && health["components"]["pipeline:traces"]["healthy"] == true
+    testbed.node.call_until(&SHOW_AGENT_HEALTH.at([uid]), "the pipeline is in the health tree", |health| {
+        let pipeline = health.components.get("pipeline:traces");
+        health.healthy && health.start_time.is_some() && pipeline.is_some_and(|pipeline| pipeline.healthy)
     });
 }
 
 fn check_first_connection(transport: Transport) {
     let testbed = Testbed::new(&[]);
     let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.opamp, transport);
-    let agent = testbed.wait_connected(TIMEOUT);
-    let uid = agent["instance_uid"].as_str().unwrap();
+    let uid = &testbed.wait_for_uid();
+    let agent = testbed.agent(uid);
     assert_described(&agent, transport, CollectorVersion::Newest);
     let labels = &agent["labels"];
     assert_eq!(labels["service.instance.id"], agent["instance_uid"]);
@@ -75,18 +75,20 @@ fn check_first_connection(transport: Transport) {
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
     assert_components(&testbed, uid);
 
-    for (query, count) in [
-        ("selector=env=interop,team in (core)", 1),
-        ("selector=env=other", 0),
-        ("state=connected", 1),
-        ("state=stale", 0),
+    let in_state = |state: &str| {
+        requests::list_agents().query(&AgentListQuery { state: Some(state.to_owned()), ..AgentListQuery::default() })
+    };
+    for (list, count) in [
+        (requests::select_agents("env=interop,team in (core)"), 1),
+        (requests::select_agents("env=other"), 0),
+        (in_state("connected"), 1),
+        (in_state("stale"), 0),
     ] {
-        let list = testbed.node.get(&format!("/agents?{query}"));
-        assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
+        assert_eq!(testbed.node.read(&list).items.len(), count, "{}", list.request.target());
     }
     // no configuration was assigned, so the collector has only the extension
     testbed.wait_effective(uid, "opamp");
-    testbed.wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| agent["health"]["healthy"] == true);
+    testbed.node.until_agent(uid, "the agent is healthy", |agent| is_healthy(agent) == Some(true));
     assert_eq!(supervisor.offers(), 0);
 }
 
@@ -124,29 +126,24 @@ fn try_preassigned_config(transport: Transport) -> bool {
     let testbed = Testbed::new(&[]);
     testbed.node.create_version("edge", &pipeline("first"));
     let group = testbed.assign();
-    assert_eq!(group["matched"], 0, "{group:#}");
+    assert_eq!(group.matched, 0, "{group:#?}");
     let dir = testbed.client_dir("agent");
     let supervisor = Supervisor::start(&dir, &testbed.opamp, transport);
-    let agent = testbed.wait_connected(TIMEOUT);
-    let uid = agent["instance_uid"].as_str().unwrap();
+    let uid = &testbed.wait_for_uid();
     let agent = testbed.wait_applied(uid, POLL_TIMEOUT);
     if !collector_config(&dir).contains("interop.marker") {
         return false;
     }
-    assert_eq!(agent["group"], "everyone");
-    assert_eq!(agent["config"]["desired"]["name"], "edge");
+    assert_eq!(agent.group.as_deref(), Some("everyone"));
+    assert_eq!(&*agent.config.desired.unwrap().name, "edge");
     let effective = testbed.wait_effective(uid, "interop.marker: first");
     assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
     assert!(effective.contains("interop.api_key: \"[REDACTED]\""), "{effective}");
     assert_health_tree(&testbed, uid);
     assert_components(&testbed, uid);
     assert_eq!(supervisor.offers(), 1);
-    let group = testbed.node.get("/groups/everyone");
-    assert_eq!(
-        (&group["matched"], &group["confirmed"], &group["failed"]),
-        (&1.into(), &1.into(), &0.into()),
-        "{group:#}"
-    );
+    let group = testbed.node.group("everyone");
+    assert_eq!((group.matched, group.confirmed, group.failed), (1, 1, 0), "{group:#?}");
     true
 }
 

@@ -1,7 +1,8 @@
 //! Official supervisors that send an enrollment token in a header from their settings file.
 
-use ampora_test_kit::{TIMEOUT, eventually, within};
-use serde_json::json;
+use ampora_rest::agents::AgentState;
+use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_test_kit::{eventually, label, requests, within};
 
 use super::clients::{Supervisor, Transport};
 use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
@@ -19,40 +20,39 @@ fn check_rejected_without_token(testbed: &Testbed, transport: Transport) {
     assert_eq!(refusals.len(), 1, "{refusals:#?}");
     assert!(refusals[0].contains("127.0.0.1"), "{refusals:#?}");
     assert!(refusals[0].contains("it sends no enrollment token"), "{refusals:#?}");
-    assert!(testbed.agents().is_empty());
+    assert!(testbed.node.agents().is_empty());
 }
 
 fn check_enrollment(transport: Transport) {
     let testbed = Testbed::new(&["opamp.auth=token"]);
-    let body = json!({"name": "edge", "uses": 1, "labels": {"env": "prod"}});
-    let created = testbed.node.post("/enrollment-tokens", &body).expect_status(201);
-    let token = created["token"].as_str().unwrap();
+    let labels = Some([("env".to_owned(), "prod".to_owned())].into());
+    let new_token = NewEnrollmentToken { name: "edge".to_owned(), uses: Some(1), ttl_seconds: None, labels };
+    let created = testbed.node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&new_token));
+    let token = &created.token.unwrap();
     check_rejected_without_token(&testbed, transport);
 
     testbed.deploy(&pipeline("enrolled"));
     let supervisor = Supervisor::enrolled(&testbed.client_dir("agent"), &testbed.opamp, transport, token);
-    let agent = testbed.wait_connected(TIMEOUT);
-    let uid = agent["instance_uid"].as_str().unwrap();
+    let uid = &testbed.wait_for_uid();
+    let agent = testbed.node.agent(uid);
     // labels of the token take precedence over labels that the agent reports
-    assert_eq!(agent["labels"]["env"], "interop");
-    assert_eq!(agent["server_labels"], json!({"env": "prod"}));
+    assert_eq!(label(&agent, "env"), Some("interop"));
+    assert_eq!(agent.server_labels, [("env".into(), "prod".into())].into());
     for (selector, count) in [("env=prod", 1), ("env=interop", 0)] {
-        let list = testbed.node.get(&format!("/agents?selector={selector}"));
-        assert_eq!(list["items"].as_array().unwrap().len(), count, "{selector}");
+        assert_eq!(testbed.node.read(&requests::select_agents(selector)).items.len(), count, "{selector}");
     }
     testbed.wait_applied(uid, POLL_TIMEOUT);
 
     // the agent can reconnect with the same token, although the token's only use is spent
     let dir = supervisor.stop();
-    testbed.wait_for_agent(uid, "the agent is disconnected", TIMEOUT, |agent| {
-        agent["state"] != "connected" || transport == Transport::Http
+    testbed.node.until_agent(uid, "the agent is disconnected", |agent| {
+        agent.state != AgentState::Connected.into() || transport == Transport::Http
     });
     let supervisor = Supervisor::restart(&dir);
     testbed.wait_applied(uid, POLL_TIMEOUT);
 
     let (before, _) = testbed.rejection_counts();
-    let id = created["id"].as_str().unwrap();
-    testbed.node.delete(&format!("/enrollment-tokens/{id}")).expect_status(204);
+    testbed.node.call(&DELETE_ENROLLMENT_TOKEN.at([&created.id]));
     within(POLL_TIMEOUT).until("the agent is rejected", || {
         let (refused, _) = testbed.rejection_counts();
         refused > before

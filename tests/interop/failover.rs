@@ -6,8 +6,8 @@
 use std::fs;
 use std::time::Duration;
 
-use ampora_test_kit::{Cluster, proxy};
-use serde_json::Value;
+use ampora_rest::agents::AgentState;
+use ampora_test_kit::{Cluster, is_healthy, proxy, runs};
 use tempfile::TempDir;
 
 use super::clients::{Supervisor, Transport};
@@ -22,35 +22,26 @@ const SELECTOR: &str = "env=interop";
 /// Time limit for the first write after the leader was killed, on a busy machine.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn owner(view: &Value) -> u64 {
-    view["owner_node"].as_u64().unwrap()
-}
-
 /// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration. An
-/// `excluded` of 0 allows any node.
-fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
-    let path = format!("/agents/{uid}");
-    let found = cluster[slot].until_within(POLL_TIMEOUT, &path, "the agent runs the desired configuration", |view| {
-        let config = &view["config"];
-        let runs_config = config["reported_hash"] == hash && config["status"] == "applied";
-        let is_served = view["state"] == "connected" && view["owner_node"] != excluded;
-        runs_config && is_served && view["health"]["healthy"] == true
-    });
-    assert_eq!(found["config"]["drifted"], false, "{found:#}");
-    found
+/// `excluded` of 0 allows any node. Returns the node.
+fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> u64 {
+    let found =
+        cluster[slot].within(POLL_TIMEOUT).until_agent(uid, "the agent runs the desired configuration", |view| {
+            let is_served =
+                view.state == AgentState::Connected.into() && view.owner_node.is_some_and(|node| node != excluded);
+            runs(view, hash) && is_served && is_healthy(view) == Some(true)
+        });
+    assert!(!found.config.drifted, "{found:#?}");
+    found.owner_node.unwrap()
 }
 
 /// Waits until exactly one agent is listed, and returns its instance UID.
 fn wait_for_only_agent(cluster: &Cluster) -> String {
-    let mut uid = String::new();
-    cluster[1].until("/agents", "one agent is connected", |view| {
-        let agents = view["items"].as_array()?;
-        let agent = agents.first().filter(|agent| agent["agent_type"] != "")?;
-        agent["instance_uid"].as_str()?.clone_into(&mut uid);
-        assert_eq!(agents.len(), 1, "{view:#}");
-        Some(())
+    let agents = cluster[1].until_agents("one agent is connected", |agents| {
+        agents.first().is_some_and(|agent| !agent.agent_type.is_empty())
     });
-    uid
+    assert_eq!(agents.len(), 1, "{agents:#?}");
+    agents[0].instance_uid.to_string()
 }
 
 /// Requests a restart and kills the leader after it was accepted. The restart must still succeed.
@@ -62,11 +53,9 @@ fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u
         cluster[owner].run(&["cluster", "transfer-leader", &leader.to_string()]);
         cluster[owner].until_cluster("leadership is transferred", |view| view.leader_id == Some(leader));
     }
-    let path = cluster[receiver].restart_agent(uid);
+    let dispatch = cluster[receiver].restart(uid);
     cluster.kill(leader);
-    let done =
-        cluster[receiver].until_within(POLL_TIMEOUT, &path, "the restart is done", |view| view["state"] == "done");
-    assert_eq!(done["counts"]["succeeded"], 1, "{done:#}");
+    cluster[receiver].within(POLL_TIMEOUT).until_delivered(&dispatch);
 }
 
 #[test]
@@ -79,14 +68,14 @@ fn a_supervisor_is_managed_while_nodes_are_killed() {
     fs::create_dir(&home).unwrap();
     let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
     let uid = wait_for_only_agent(&cluster);
-    let killed = owner(&wait_until_managed(&cluster, 1, &uid, 0, &first));
+    let killed = wait_until_managed(&cluster, 1, &uid, 0, &first);
 
     cluster.keep_addresses(killed);
     cluster.kill(killed);
     let other = cluster.other_node(killed);
     cluster[other].put_group_within(FAILOVER_TIMEOUT, "after-kill");
     let second = cluster[other].assign_to("edge", SELECTOR, &pipeline("second"));
-    let new_owner = owner(&wait_until_managed(&cluster, other, &uid, killed, &second));
+    let new_owner = wait_until_managed(&cluster, other, &uid, killed, &second);
     assert_eq!(supervisor.offers(), 2, "each version is offered once");
 
     cluster.start_again(killed);

@@ -92,7 +92,7 @@ fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
 fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, agent: Agent, uid: &str) {
     let malformed = "ampora_opamp_frames_rejected_total{reason=\"malformed\"}";
     eventually("the rejections are counted", || testbed.node.metric(malformed) == refusals);
-    assert_eq!(testbed.agents().len(), 1);
+    assert_eq!(testbed.node.agents().len(), 1);
     testbed.deploy(&pipeline("second"));
     agent.wait_applied(testbed, uid, "second");
     assert_eq!(agent.connects(), 1);

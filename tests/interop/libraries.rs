@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use ampora_test_kit::{Node, Stopwatch, TIMEOUT, eventually, sum_of_samples, within};
-use serde_json::Value;
+use ampora_rest::agents::{self, AgentState, ConfigStatus};
+use ampora_test_kit::{Node, Stopwatch, TIMEOUT, eventually, label, sum_of_samples, within};
 
 use super::clients::Transport;
 use super::configurations::wait_failed;
@@ -38,14 +38,12 @@ fn frames_received(testbed: &Testbed) -> f64 {
     sum_of_samples(&testbed.node.metrics(), "ampora_opamp_frames_received_total", &[])
 }
 
-fn assert_described(record: &Value, uid: &str, library: Library, transport: Transport) {
-    assert_eq!(record["instance_uid"], uid, "{record:#}");
-    assert_eq!(record["transport"], transport.name(), "{record:#}");
-    assert_eq!(record["agent_type"], library.name(), "{record:#}");
-    assert_eq!(record["labels"]["env"], "interop", "{record:#}");
-    let capabilities = record["capabilities"].as_array().unwrap();
-    let capabilities: Vec<_> = capabilities.iter().filter_map(Value::as_str).collect();
-    assert_eq!(capabilities, library.capabilities());
+fn assert_described(record: &agents::Agent, uid: &str, library: Library, transport: Transport) {
+    assert_eq!(record.instance_uid.to_string(), uid, "{record:#?}");
+    assert_eq!(record.transport.as_ref().unwrap().to_string(), transport.name(), "{record:#?}");
+    assert_eq!(&*record.agent_type, library.name(), "{record:#?}");
+    assert_eq!(label(record, "env"), Some("interop"), "{record:#?}");
+    assert_eq!(record.capabilities, library.capabilities());
 }
 
 fn check_configuration(library: Library, transport: Transport) {
@@ -53,7 +51,7 @@ fn check_configuration(library: Library, transport: Transport) {
     let (agent, uid) = start(&testbed, library, transport);
     let record = agent.wait_listed(&testbed);
     assert_described(&record, &uid, library, transport);
-    assert_eq!(record["config"]["status"], "unset", "{record:#}");
+    assert_eq!(record.config.status, ConfigStatus::Unset.into(), "{record:#?}");
     for marker in ["first", "second"] {
         testbed.deploy(&pipeline(marker));
         agent.wait_applied(&testbed, &uid, marker);
@@ -99,18 +97,17 @@ fn check_server_restart(library: Library, transport: Transport, stop_server: fn(
     if agent.is_silent() {
         wait_for_idle_reconnect(&testbed, &agent, connects);
     }
-    let after = testbed.wait_for_agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
-        after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
+    let after = testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has reconnected", |after| {
+        after.fence > before.fence && after.state == AgentState::Connected.into()
     });
-    for field in ["first_seen", "group", "agent_type", "capabilities"] {
-        assert_eq!(after[field], before[field], "{field}");
-    }
+    let identity = |record: agents::Agent| (record.first_seen, record.group, record.agent_type, record.capabilities);
+    assert_eq!(identity(after), identity(before));
     agent.wait_applied(&testbed, &uid, "first");
     assert_eq!(agent.offers(), offers, "the current configuration was offered again");
 
     testbed.deploy(&pipeline("second"));
     agent.wait_applied(&testbed, &uid, "second");
-    assert_eq!(testbed.agents().len(), 1);
+    assert_eq!(testbed.node.agents().len(), 1);
     assert_eq!(testbed.rejection_counts(), (0.0, 0.0));
     agent.assert_no_errors();
 }
@@ -135,8 +132,8 @@ fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usize) {
         let more = agent.connects() - connects;
         more > 0
     });
-    let agents = testbed.agents();
-    assert_ne!(agents[0]["state"], "connected", "{:#}", agents[0]);
+    let agents = testbed.node.agents();
+    assert_ne!(agents[0].state, AgentState::Connected.into(), "{:#?}", agents[0]);
     agent.touch();
 }
 
@@ -184,7 +181,7 @@ fn check_disconnect(library: Library, transport: Transport) {
     agent.stop();
     testbed.wait_released(&uid);
     assert_eq!(testbed.rejection_counts(), (0.0, 0.0));
-    assert_eq!(testbed.agents().len(), 1);
+    assert_eq!(testbed.node.agents().len(), 1);
 }
 
 #[test]
@@ -218,7 +215,7 @@ fn a_java_agent_is_served_once_it_has_reported_its_description() {
     eventually("the agent is counted as undescribed", || {
         sum_of_samples(&testbed.node.metrics(), "ampora_agents_undescribed", &[]) > 0.0
     });
-    assert!(testbed.agents().is_empty());
+    assert!(testbed.node.agents().is_empty());
     agent.wait_listed(&testbed);
     let record = agent.wait_applied(&testbed, &uid, "first");
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
@@ -247,7 +244,7 @@ fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     let mut testbed = Testbed::new(&["agents.max=1"]);
     testbed.deploy(&pipeline("first"));
     let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket);
-    testbed.wait_connected(TIMEOUT);
+    testbed.wait_for_only_agent(TIMEOUT);
     let mut rejected_agents = Vec::new();
     for (library, transport) in [
         (Library::Go025, Transport::Http),
@@ -262,9 +259,9 @@ fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         let uid = agent.uid();
         rejected_agents.push((agent, uid));
     }
-    let listed = testbed.agents();
+    let listed = testbed.node.agents();
     assert_eq!(listed.len(), 1, "{listed:#?}");
-    assert_eq!(listed[0]["instance_uid"], first);
+    assert_eq!(listed[0].instance_uid.to_string(), first);
     let (other_rejections, _) = testbed.rejection_counts();
     assert_eq!(other_rejections, 0.0);
 
@@ -272,10 +269,8 @@ fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     testbed.node.settings.pop();
     testbed.node.start_again();
     for (agent, uid) in &rejected_agents {
-        within(ADMISSION_TIMEOUT).until("the agent is listed", || {
-            let agents = testbed.agents();
-            let is_listed = agents.iter().any(|record| record["instance_uid"] == uid.as_str());
-            is_listed.then_some(()).ok_or(format!("{agents:#?}"))
+        testbed.node.within(ADMISSION_TIMEOUT).until_agents("the agent is listed", |agents| {
+            agents.iter().any(|record| record.instance_uid.to_string() == *uid)
         });
         agent.wait_applied(&testbed, uid, "first");
     }

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ampora_test_kit::{Process, Signal, TIMEOUT, eventually};
-use serde_json::Value;
+use ampora_rest::agents;
+use ampora_test_kit::{Process, Signal, TIMEOUT, eventually, runs_desired};
 
 use super::clients::{Transport, build};
 use super::testbed::{POLL_TIMEOUT, Testbed};
@@ -179,7 +179,7 @@ impl Agent {
     }
 
     /// Waits until the server lists the agent as connected, and returns its record.
-    pub(crate) fn wait_listed(&self, testbed: &Testbed) -> Value {
+    pub(crate) fn wait_listed(&self, testbed: &Testbed) -> agents::Agent {
         if self.is_silent() {
             eventually("the agent is connected", || {
                 let connects = self.connects();
@@ -187,21 +187,15 @@ impl Agent {
             });
             self.touch();
         }
-        testbed.wait_connected(TIMEOUT)
+        testbed.wait_for_only_agent(TIMEOUT)
     }
 
     /// Waits until the server reports that the agent runs the desired configuration, and the agent's own copy contains
     /// `marker`.
-    pub(crate) fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
-        let is_applied = |agent: &Value| {
-            let config = &agent["config"];
-            self.applied_config().contains(marker)
-                && config["status"] == "applied"
-                && config["desired_hash"].is_string()
-                && config["reported_hash"] == config["desired_hash"]
-                && config["drifted"] == false
-        };
-        testbed.wait_for_agent(uid, "the configuration is applied", POLL_TIMEOUT, is_applied)
+    pub(crate) fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> agents::Agent {
+        testbed.node.within(POLL_TIMEOUT).until_agent(uid, "the configuration is applied", |agent| {
+            self.applied_config().contains(marker) && runs_desired(agent) && !agent.config.drifted
+        })
     }
 
     /// Shuts the agent down.

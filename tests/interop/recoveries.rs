@@ -1,7 +1,8 @@
 //! Tests two features of newer clients: supervisors that revert a failed configuration themselves, and collectors that
 //! report their original configuration files.
 
-use ampora_test_kit::TIMEOUT;
+use ampora_rest::agents::{Agent, ConfigCondition, ConfigStatus, SHOW_EFFECTIVE_CONFIG};
+use ampora_test_kit::is_healthy;
 
 use super::clients::{Collector, Settings, Supervisor, Transport};
 use super::testbed::{POLL_TIMEOUT, REJECTED_CONFIG, Testbed, pipeline};
@@ -9,8 +10,7 @@ use super::testbed::{POLL_TIMEOUT, REJECTED_CONFIG, Testbed, pipeline};
 /// Starts a supervisor and waits until it runs the first version.
 fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor, String) {
     let supervisor = Supervisor::with(&testbed.client_dir("agent"), settings);
-    let agent = testbed.wait_connected(TIMEOUT);
-    let uid = agent["instance_uid"].as_str().unwrap().to_owned();
+    let uid = testbed.wait_for_uid();
     testbed.deploy(&pipeline("first"));
     testbed.wait_applied(&uid, POLL_TIMEOUT);
     (supervisor, uid)
@@ -29,20 +29,19 @@ fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     // If the collector starts slowly, the first version is offered twice.
     let offers = supervisor.offers();
     testbed.deploy(REJECTED_CONFIG);
-    let has_reverted = |agent: &serde_json::Value| {
-        let config = &agent["config"];
-        config["status"] == "failed"
-            && config["why"] == "failed"
-            && config["reported_hash"] != config["desired_hash"]
-            && agent["health"]["healthy"] == true
+    let has_reverted = |agent: &Agent| {
+        let config = &agent.config;
+        config.status == ConfigStatus::Failed.into()
+            && config.why == ConfigCondition::Failed.into()
+            && config.reported_hash != config.desired_hash
+            && is_healthy(agent) == Some(true)
     };
-    let agent = testbed.wait_for_agent(&uid, "the agent has reverted the version", POLL_TIMEOUT, has_reverted);
-    let error = agent["config"]["error"].as_str().unwrap();
-    assert!(error.contains("exited unexpectedly"), "{agent:#}");
+    let agent = testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has reverted the version", has_reverted);
+    assert!(agent.config.error.contains("exited unexpectedly"), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
     assert_eq!(supervisor.offers(), offers + 1);
-    let group = testbed.node.get("/groups/everyone");
-    assert_eq!((&group["confirmed"], &group["failed"]), (&0.into(), &1.into()), "{group:#}");
+    let group = testbed.node.group("everyone");
+    assert_eq!((group.confirmed, group.failed), (0, 1), "{group:#?}");
 }
 
 /// Newer collectors report their original configuration file in addition to the effective configuration. Secrets must
@@ -67,18 +66,17 @@ service:
     );
     std::fs::write(dir.join("raw.yaml"), yaml).unwrap();
     let _collector = Collector::run(&dir, &["--config", "raw.yaml"]);
-    let agent = testbed.wait_connected(TIMEOUT);
-    let uid = agent["instance_uid"].as_str().unwrap();
+    let uid = &testbed.wait_for_uid();
     testbed.wait_effective(uid, "reports_raw_config");
-    let path = format!("/agents/{uid}/effective-config");
-    let view = testbed.node.get(&path);
-    let names: Vec<_> = view["files"].as_array().unwrap().iter().map(|file| &file["name"]).collect();
-    assert_eq!(names, ["", "raw"], "{view:#}");
-    assert!(!view.to_string().contains("swordfish"), "{view:#}");
+    let reply = testbed.node.attempt(&SHOW_EFFECTIVE_CONFIG.at([uid]), None).unwrap();
+    assert_eq!(Vec::from_iter(reply.body.files.iter().map(|file| &*file.name)), ["", "raw"], "{reply:#?}");
+    assert!(!reply.json.to_string().contains("swordfish"), "{reply:#?}");
 }
 
 mod nightly {
-    use serde_json::json;
+    use ampora_rest::rollout_plans::{NewRollout, NewStage};
+    use ampora_rest::rollouts::{RolloutState, START_ROLLOUT, StageState};
+    use ampora_test_kit::requests::{stage, version};
 
     use super::*;
 
@@ -90,28 +88,28 @@ mod nightly {
         settings.agent = options;
         let (_supervisor, uid) = start_configured(&testbed, &settings);
         testbed.node.create_version("edge", REJECTED_CONFIG);
-        let plan = json!({
-            "group": "everyone",
-            "configuration": {"name": "edge"},
-            "replaces": testbed.node.get("/groups/everyone")["rollout"],
-            "allow_missing": true,
-            "stages": [{"percent": 10, "soak_seconds": 600}, {"percent": 100}],
-        });
-        let started = testbed.node.post("/rollouts", &plan).expect_status(201);
-        let path = format!("/rollouts/{}", started["id"].as_str().unwrap());
-        testbed.node.until_within(POLL_TIMEOUT, &path, "the rollback", |rollout| rollout["state"] == "rolled_back");
-        testbed.wait_for_agent(&uid, "the collector runs again", POLL_TIMEOUT, |agent| {
-            let config = &agent["config"];
-            config["status"] == "applied"
-                && config["reported_hash"] == started["from"]["hash"]
-                && agent["health"]["healthy"] == true
+        let plan = NewRollout {
+            replaces: testbed.node.group("everyone").rollout,
+            allow_missing: true,
+            stages: Some(vec![NewStage { soak_seconds: Some(600), ..stage(10) }, stage(100)]),
+            ..NewRollout::new("everyone".to_owned(), version("edge", None))
+        };
+        let started = testbed.node.call(&START_ROLLOUT.call().body(&plan));
+        let previous = Some(started.from.unwrap().hash);
+        testbed
+            .node
+            .within(POLL_TIMEOUT)
+            .until_rollout(&started.id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
+        testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the collector runs again", |agent| {
+            let config = &agent.config;
+            config.status == ConfigStatus::Applied.into()
+                && config.reported_hash == previous
+                && is_healthy(agent) == Some(true)
         });
         testbed.wait_effective(&uid, "interop.marker: first");
-        let rollout = testbed.node.get(&path);
-        assert_eq!(rollout["stages"][0]["failed"], 1, "{rollout:#}");
-        assert_eq!(rollout["stages"][1]["state"], "pending");
-        let message = rollout["failures"][0]["message"].as_str().unwrap();
-        assert!(message.contains("exited unexpectedly"), "{rollout:#}");
+        let rollout = testbed.node.rollout(&started.id);
+        assert_eq!((rollout.stages[0].failed, &rollout.stages[1].state), (1, &StageState::Pending), "{rollout:#?}");
+        assert!(rollout.failures[0].message.contains("exited unexpectedly"), "{rollout:#?}");
     }
 
     #[test]

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use ampora_test_kit::{Process, eventually, within};
-use serde_json::json;
+use ampora_test_kit::{Process, eventually, requests, within};
 
 use super::clients::build;
 use super::testbed::{Testbed, pipeline};
@@ -24,9 +23,8 @@ fn create_fixtures(testbed: &Testbed) -> Process {
     }
     testbed.assign();
     let agents = testbed.node.simulate_agents(&format!("--count {AGENTS}"));
-    eventually("the agents are connected", || testbed.agents().len() == AGENTS);
-    let restart = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-    testbed.node.post("/dispatches", &restart).expect_status(202);
+    eventually("the agents are connected", || testbed.node.agents().len() == AGENTS);
+    testbed.node.call(&requests::restart(requests::agents_of("*")));
     agents
 }
 
@@ -44,5 +42,5 @@ fn every_response_conforms_to_the_document() {
     for phase in ["Examples", "Coverage", "Fuzzing", "Stateful"] {
         assert!(printed.contains(&format!("✅ {phase}")), "{phase}: {printed}");
     }
-    testbed.node.get("/cluster");
+    testbed.node.cluster();
 }

@@ -31,9 +31,9 @@ fn check_supervisor(transport: Transport) {
     let dir = testbed.client_dir("agent");
     let authority = files.path("ca.pem");
     let supervisor = Supervisor::secure(&dir, &testbed.opamp, transport, &authority);
-    let agent = testbed.wait_connected(TIMEOUT);
-    assert_eq!(agent["transport"], transport.name(), "{agent:#}");
-    let uid = agent["instance_uid"].as_str().unwrap();
+    let agent = testbed.wait_for_only_agent(TIMEOUT);
+    assert_eq!(agent.transport.as_ref().unwrap().to_string(), transport.name(), "{agent:#?}");
+    let uid = &agent.instance_uid.to_string();
     testbed.deploy(&pipeline("first"));
     testbed.wait_applied(uid, POLL_TIMEOUT);
     renew(&files, &testbed);

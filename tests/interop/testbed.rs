@@ -4,7 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora_test_kit::{Node, TIMEOUT, free_port, sum_of_samples, within};
+use ampora_rest::agents::{Agent, AgentState, ConfigCondition, SHOW_EFFECTIVE_CONFIG};
+use ampora_rest::groups::{Group, PutGroup};
+use ampora_test_kit::{Node, TIMEOUT, free_port, is_healthy, requests, runs_desired, sum_of_samples};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -56,10 +58,9 @@ impl Testbed {
     }
 
     /// Assigns the newest version of `edge` to all agents. Returns their group.
-    pub(crate) fn assign(&self) -> Value {
-        let group =
-            json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once", "allow_missing": true});
-        self.node.put("/groups/everyone", &group).expect_success()
+    pub(crate) fn assign(&self) -> Group {
+        let change = PutGroup { allow_missing: true, ..requests::assigning_at_once("edge", "*") };
+        self.node.call(&requests::put_group("everyone", &change))
     }
 
     /// Creates the next version of `edge`, and assigns it to all agents.
@@ -90,16 +91,22 @@ impl Testbed {
     }
 
     /// Waits until there is exactly one agent, which is connected and has reported its description, and returns it.
+    pub(crate) fn wait_for_only_agent(&self, limit: Duration) -> Agent {
+        let is_ready = |agent: &Agent| agent.state == AgentState::Connected.into() && !agent.agent_type.is_empty();
+        self.node
+            .within(limit)
+            .until_agents("one agent is connected", |agents| matches!(agents, [agent] if is_ready(agent)))
+            .remove(0)
+    }
+
+    /// Like [`Self::wait_for_only_agent`], but returns the agent's instance UID.
+    pub(crate) fn wait_for_uid(&self) -> String {
+        self.wait_for_only_agent(TIMEOUT).instance_uid.to_string()
+    }
+
+    /// Like [`Self::wait_for_only_agent`], but returns the agent as JSON.
     pub(crate) fn wait_connected(&self, limit: Duration) -> Value {
-        within(limit).until("one agent is connected", || {
-            let mut agents = self.agents();
-            match agents.pop() {
-                Some(agent) if agents.is_empty() && agent["state"] == "connected" && agent["agent_type"] != "" => {
-                    Ok(agent)
-                }
-                last => Err(format!("{last:#?} and {} others", agents.len())),
-            }
-        })
+        json!(self.wait_for_only_agent(limit))
     }
 
     /// Waits until an agent has the expected state and returns it.
@@ -115,38 +122,39 @@ impl Testbed {
 
     /// Waits until an agent has disconnected and no node owns its session, and returns it. The session is released
     /// through the Raft log shortly after the disconnect.
-    pub(crate) fn wait_released(&self, uid: &str) -> Value {
-        self.wait_for_agent(uid, "the agent is gone", TIMEOUT, |agent| {
-            agent["state"] == "disconnected" && agent["owner_node"].is_null()
+    pub(crate) fn wait_released(&self, uid: &str) -> Agent {
+        self.node.until_agent(uid, "the agent is gone", |agent| {
+            agent.state == AgentState::Disconnected.into() && agent.owner_node.is_none()
         })
     }
 
     /// Waits until an agent runs the desired configuration and is healthy, and returns it.
-    pub(crate) fn wait_applied(&self, uid: &str, limit: Duration) -> Value {
-        let agent = self.wait_for_agent(uid, "the configuration is applied", limit, |agent| {
-            let config = &agent["config"];
-            config["status"] == "applied"
-                && config["desired_hash"].is_string()
-                && config["reported_hash"] == config["desired_hash"]
-                && agent["health"]["healthy"] == true
+    pub(crate) fn wait_applied(&self, uid: &str, limit: Duration) -> Agent {
+        let agent = self.node.within(limit).until_agent(uid, "the configuration is applied", |agent| {
+            runs_desired(agent) && is_healthy(agent) == Some(true)
         });
-        let config = &agent["config"];
-        assert_eq!(config["drifted"], false, "{agent:#}");
-        assert_eq!(config["why"], "current", "{agent:#}");
-        assert_eq!(config["error"], "", "{agent:#}");
+        let config = &agent.config;
+        assert_eq!(
+            (config.drifted, &config.why, &*config.error),
+            (false, &ConfigCondition::Current.into(), ""),
+            "{agent:#?}"
+        );
         agent
     }
 
     /// Waits until the effective configuration of an agent contains `text`, and returns it.
     pub(crate) fn wait_effective(&self, uid: &str, text: &str) -> String {
-        let path = format!("/agents/{uid}/effective-config");
-        let mut body = String::new();
-        self.node.until_within(POLL_TIMEOUT, &path, "the effective configuration contains the text", |response| {
-            assert_eq!(response["redacted"], true);
-            let bodies = response["files"].as_array().unwrap().iter().map(|file| file["body"].as_str().unwrap());
-            body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
-            body.contains(text)
-        });
+        let (show, mut body) = (SHOW_EFFECTIVE_CONFIG.at([uid]), String::new());
+        self.node.within(POLL_TIMEOUT).call_until(
+            &show,
+            "the effective configuration contains the text",
+            |effective| {
+                assert!(effective.redacted);
+                let bodies = effective.files.iter().map(|file| file.body.as_deref().unwrap());
+                body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
+                body.contains(text)
+            },
+        );
         body
     }
 }

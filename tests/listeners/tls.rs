@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::{TIMEOUT, eventually, within};
 use reqwest::{Identity, Version};
 use rustls::version::{TLS12, TLS13};
@@ -145,8 +146,8 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     let node = home.start(&["opamp"], &more);
     let authority = &home.authority.pem;
     let client = http_client(authority, |client| client);
-    let created = node.post("/enrollment-tokens", &serde_json::json!({"name": "edge"})).expect_status(201);
-    let token = format!("Bearer {}", created["token"].as_str().unwrap());
+    let new_token = NewEnrollmentToken { name: "edge".to_owned(), ..NewEnrollmentToken::default() };
+    let token = format!("Bearer {}", node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&new_token)).token.unwrap());
     let (mut rejected, mut closed) = (0, 0);
     for _ in 0..20 {
         let settings = tls_config(authority, &[&TLS13]);

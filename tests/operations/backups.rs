@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{TIMEOUT, within};
 
 use super::runbook::Runbook;
@@ -20,7 +21,9 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     let mut cluster = AMPORA.cluster_of_one(&["backup.directory=mount", "backup.interval_seconds=1", "backup.keep=2"]);
     let (home, mut runbook) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
     cluster[1].put_group("saved");
-    wait_for(&cluster, 1, "/summary", |summary| summary["attention"][0]["code"] == "backup_overdue");
+    wait_for(&cluster[1], &SHOW_SUMMARY.call(), |summary| {
+        summary.attention.first().is_some_and(|concern| concern.code == ConcernCode::BackupOverdue)
+    });
     assert!(cluster[1].metric("ampora_backup_age_seconds") >= 2.0);
     within(2 * TIMEOUT).until("the failure is logged", || cluster[1].log().find("cannot write to"));
     runbook.run(&home, &["the scheduled backup is overdue", "backup_age (backup."]);
@@ -51,15 +54,17 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
 }
 
 mod nightly {
+    use ampora_rest::capacity::SHOW_CAPACITY;
+
     use super::*;
+    use crate::operations::capacity::capacity_item;
 
     #[test]
     fn the_next_holder_of_the_lease_continues_the_schedule() {
         let shared = tempfile::tempdir().unwrap();
         let directory = format!("backup.directory={}", shared.path().display());
         let mut cluster = AMPORA.cluster_of_three(&[&directory, "backup.interval_seconds=15"]);
-        let path = "/audit?action=backup.save";
-        wait_for(&cluster, 2, path, |audit| audit["items"][0].is_object());
+        within(2 * TIMEOUT).until("the first backup", || cluster[2].audit_of("backup.save").pop());
         assert!(cluster[1].metric(r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
         cluster.stop(1);
         let before = backups(shared.path());
@@ -71,8 +76,6 @@ mod nightly {
         });
         assert_ne!(later.node.0, 1);
         assert!(later.created_ms - earlier.created_ms > 12_000, "{earlier:?} {later:?}");
-        wait_for(&cluster, 3, "/capacity", |body| {
-            crate::operations::capacity::capacity_item(body, "backup_age")["used"].as_u64().unwrap() < 10
-        });
+        wait_for(&cluster[3], &SHOW_CAPACITY.call(), |body| capacity_item(body, "backup_age").used.unwrap() < 10);
     }
 }

@@ -1,24 +1,23 @@
 //! Drives each resource in `GET /capacity` to its limit. The runbook tests cover the disk and the backups.
 
+use ampora_rest::capacity::{Capacity, CapacityItem, SHOW_CAPACITY};
 use ampora_test_kit::{Cluster, TIMEOUT, within};
-use serde_json::Value;
 
 use super::{run_local, wait_for};
 use crate::AMPORA;
 
-pub(super) fn capacity_item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
-    let mut items = capacity["items"].as_array().unwrap().iter();
-    items.find(|item| item["name"] == name).unwrap()
+pub(super) fn capacity_item<'a>(capacity: &'a Capacity, name: &str) -> &'a CapacityItem {
+    capacity.items.iter().find(|item| item.name == name).unwrap()
 }
 
 /// Checks at node 1 that `cause` raises the usage of the named resources from below 80 % to at least `share`.
 fn assert_reaches<T>(cluster: &mut Cluster, names: &[&str], share: f64, cause: impl FnOnce(&mut Cluster) -> T) -> T {
-    let share_of = |body: &Value, name| capacity_item(body, name)["share"].as_f64();
-    wait_for(cluster, 1, "/capacity", |body| {
+    let share_of = |body: &Capacity, name| capacity_item(body, name).share;
+    wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| {
         names.iter().all(|name| share_of(body, name).is_some_and(|share| share < 0.8))
     });
     let result = cause(cluster);
-    wait_for(cluster, 1, "/capacity", |body| names.iter().all(|name| share_of(body, name) >= Some(share)));
+    wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| names.iter().all(|name| share_of(body, name) >= Some(share)));
     // Retry, because an overloaded node may not respond before the command times out.
     within(2 * TIMEOUT).until("`check capacity` names each resource", || {
         let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
@@ -37,6 +36,7 @@ fn sessions_and_agents_reach_their_limits() {
 mod nightly {
     use std::process::Command;
 
+    use ampora_rest::cluster::SHOW_CLUSTER;
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     use super::*;
@@ -63,13 +63,15 @@ mod nightly {
                 .unwrap();
             cluster[2].simulate_agents("--count 205 --seed 2")
         });
-        wait_for(&cluster, 1, "/capacity", |body| capacity_item(body, "files")["node_id"] == 2);
+        wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| capacity_item(body, "files").node_id == Some(2));
         drop(many_agents);
         assert_reaches(&mut cluster, &["log"], 1.0, |cluster| {
             cluster.kill(2);
             (0..1000).for_each(|_| cluster[1].put_group("again"));
         });
-        wait_for(&cluster, 1, "/capacity", |body| body["incomplete"][0]["node_id"] == 2);
+        wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| {
+            body.incomplete.first().is_some_and(|node| node.node_id == 2)
+        });
     }
 
     #[test]
@@ -83,7 +85,7 @@ mod nightly {
         assert_reaches(&mut cluster, &["postgres_lag", "clock_skew"], 1.0, |cluster| {
             postgres.kill();
             let _agents = cluster[2].simulate_agents("--count 1");
-            wait_for(cluster, 1, "/capacity", |body| capacity_item(body, "postgres_lag")["used"].as_u64() > Some(0));
+            wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| capacity_item(body, "postgres_lag").used > Some(0));
             cluster.stop(2);
             let (_, library) = output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
             let preload = format!("LD_PRELOAD={}", library.trim());
@@ -96,7 +98,7 @@ mod nightly {
     fn report_lag_reaches_its_limit_when_the_log_stalls() {
         let mut cluster = AMPORA.cluster_of_three(&[]);
         let _agents = cluster[1].simulate_agents("--count 30 --rate 6 --profile crash-looping");
-        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
+        wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 30);
         assert_reaches(&mut cluster, &["report_lag"], 1.0, |cluster| [2, 3].map(|slot| cluster.kill(slot)));
     }
 }

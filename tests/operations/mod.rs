@@ -6,11 +6,13 @@ mod recovery;
 mod runbook;
 mod situations;
 
+use std::fmt::Debug;
 use std::path::Path;
 use std::process::Command;
 
-use ampora_test_kit::{Cluster, Output, TIMEOUT, within};
-use serde_json::Value;
+use ampora_rest::endpoint::Call;
+use ampora_test_kit::{Node, Output, TIMEOUT, within};
+use serde::de::DeserializeOwned;
 
 use crate::AMPORA;
 
@@ -33,9 +35,8 @@ fn wait_for_status(home: &Path, text: &str, is_wanted: bool) {
     });
 }
 
-/// Waits until the response to a `GET` meets a condition.
+/// Waits until the response to a read meets a condition.
 #[track_caller]
-fn wait_for(cluster: &Cluster, slot: u64, path: &str, is_met: impl Fn(&Value) -> bool) {
-    let what = format!("{path} in {}", std::panic::Location::caller());
-    cluster[slot].until_within(2 * TIMEOUT, path, &what, |body| is_met(body));
+fn wait_for<R: DeserializeOwned + Debug + Send, Q>(node: &Node, call: &Call<R, Q>, is_met: impl Fn(&R) -> bool) {
+    node.within(2 * TIMEOUT).call_until(call, &call.request.target(), is_met);
 }

@@ -110,6 +110,6 @@ mod nightly {
             std::fs::remove_file(cluster.home_of(slot).join("data/superseded.json")).unwrap();
         }
         cluster.start_together(&[1, 2]);
-        cluster[1].get("/groups/lost");
+        cluster[1].group("lost");
     }
 }

@@ -4,9 +4,11 @@
 mod nightly {
     use std::fs;
 
+    use ampora_rest::cluster::SHOW_CLUSTER;
+    use ampora_rest::regions::{LIST_REGIONS, RegionState};
+    use ampora_rest::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState};
     use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
-    use ampora_test_kit::{Cluster, TIMEOUT, within};
-    use serde_json::json;
+    use ampora_test_kit::{Cluster, TIMEOUT, requests, runs, within};
 
     use crate::AMPORA;
     use crate::crash::disk::Disk;
@@ -42,7 +44,7 @@ mod nightly {
             let _agents = cluster[old].simulate_agents(&format!("--count 20 --profile crash-looping --seed {old}"));
             let token = cluster[old].join_token(1);
             join(&mut cluster, new, &token);
-            wait_for(&cluster, old, "/cluster", |view| view["agents"] == 20 * old);
+            wait_for(&cluster[old], &SHOW_CLUSTER.call(), |view| view.agents as u64 == 20 * old);
             cluster[old].put_group(&format!("by-{old}"));
             cluster.stop(old);
             cluster[new].run(&["cluster", "remove", &old.to_string()]);
@@ -84,7 +86,7 @@ mod nightly {
         wait_for_status(&home, "history degraded", false);
         old.kill();
         let _agents = cluster[1].simulate_agents("--count 3");
-        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 3);
+        wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 3);
         wait_for_status(&home, "history degraded", true);
         runbook.run(&home, &["history degraded", "postgres_lag"]);
         runbook.run(&home, &[]);
@@ -102,7 +104,7 @@ mod nightly {
         let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1")];
         let (home, mut runbook) = (cluster.home_of(1), Runbook::open("bad-configuration.md", &variables));
         let _agents = cluster[1].simulate_agents("--count 30 --label conf=edge");
-        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
+        wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 30);
         let file = |exporter| {
             format!(
                 "receivers: {{otlp: }}\nexporters: {{{exporter}: }}\n\
@@ -110,10 +112,7 @@ mod nightly {
             )
         };
         let wait_until_all_run = |hash: &str| {
-            wait_for(&cluster, 1, "/agents", |list| {
-                let mut agents = list["items"].as_array().unwrap().iter();
-                agents.all(|agent| agent["config"]["reported_hash"] == hash && agent["config"]["status"] == "applied")
-            })
+            wait_for(&cluster[1], &requests::list_agents(), |list| list.items.iter().all(|agent| runs(agent, hash)))
         };
         let good = cluster[1].assign("edge", &file("otlp"));
         wait_until_all_run(&good);
@@ -121,9 +120,11 @@ mod nightly {
         runbook.run(&home, &["edge@2"]);
         runbook.run(&home, &[]);
         wait_until_all_run(&good);
-        wait_for(&cluster, 1, "/rollouts?state=open", |open| {
-            open["items"][0].is_null()
-                || open["items"][0]["counts"]["confirmed"] == 30 && open["items"][0]["state"] == "running"
+        let open = RolloutListQuery { state: Some(OPEN.to_owned()), ..RolloutListQuery::default() };
+        wait_for(&cluster[1], &LIST_ROLLOUTS.call().query(&open), |open| {
+            open.items
+                .first()
+                .is_none_or(|rollout| rollout.counts.confirmed == 30 && rollout.state == RolloutState::Running)
         });
         runbook.run(&home, &["edge@1"]);
         fs::write(home.join("corrected.yaml"), file("debug")).unwrap();
@@ -133,18 +134,18 @@ mod nightly {
     #[test]
     fn an_unreachable_region_is_reconnected() {
         let (mut eu, us) = (AMPORA.cluster_of_one(&[]), AMPORA.cluster_of_one(&[]));
-        crate::regions::connect(&eu, "eu", &us, &json!({"name": "us"}));
+        crate::regions::connect(&eu, "eu", &us, &requests::invitation("us"));
         let file = us.home_of(1).join("token").display().to_string();
         let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];
         let mut runbook = Runbook::open("region-away.md", &variables);
-        let wait_for_state = |state: &str| wait_for(&us, 1, "/regions", |list| list["items"][0]["state"] == state);
+        let wait_for_state = |state| wait_for(&us[1], &LIST_REGIONS.call(), |list| list.items[0].state == state);
         eu.kill(1);
-        wait_for_state("unreachable");
+        wait_for_state(RegionState::Unreachable);
         runbook.run(&us.home_of(1), &["unreachable"]);
         eu.start_again(1);
         runbook.run(&eu.home_of(1), &["invitation us removed"]);
         runbook.run(&us.home_of(1), &["region eu added"]);
-        wait_for_state("reachable");
+        wait_for_state(RegionState::Reachable);
     }
 
     #[test]

@@ -8,9 +8,14 @@ use ampora_cluster::peer::NodeKey;
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::records::Roster;
 use ampora_regions::{CallError, Link};
+use ampora_rest::regions::NewInvitation;
+use ampora_rest::rollouts::LIST_ROLLOUTS;
+use ampora_test_kit::{Cluster, TIMEOUT, requests};
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::*;
+use super::{actions_of, agents, invite};
+use crate::AMPORA;
 
 const READABLE: [&str; 13] = [
     "/agents",
@@ -39,7 +44,8 @@ struct Intruder<'a> {
 impl<'a> Intruder<'a> {
     /// Accepts an invitation. Returns two callers: one with the token's key, and one with the registered node key.
     fn invited(host: &'a Cluster, runtime: &'a Runtime, name: &'static str) -> [Self; 2] {
-        let token = DecodedJoinToken::decode_invitation(&invite(host, &json!({"name": name, "grant": name}))).unwrap();
+        let invitation = NewInvitation { grant: Some(name.into()), ..requests::invitation(name) };
+        let token = DecodedJoinToken::decode_invitation(&invite(host, &invitation)).unwrap();
         let node_key = NodeKey::from_join_secret(&ampora_base::entropy::bytes()).unwrap();
         let roster =
             json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
@@ -80,7 +86,7 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
     let (eu, runtime) = (AMPORA.cluster_of_one(&[]), Runtime::new().unwrap());
     let uid = agents(&eu, &["edge"])[0].uid.to_string();
     eu[1].assign("edge", "a: 1");
-    let rollout = column(&eu[1].get("/rollouts"), "/id").remove(0);
+    let rollout = eu[1].read(&LIST_ROLLOUTS.call()).items.remove(0).id;
     let [token_holder, mut reader] = Intruder::invited(&eu, &runtime, "read");
     let [_, writer] = Intruder::invited(&eu, &runtime, "rollouts");
     let document = eu[1].get("/openapi.json");
@@ -105,7 +111,7 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
     assert_eq!(writer.call("get", "/api/v1/agents?filter=password%3D~a*", &Value::Null), "forbidden");
     let restored = json!({"cluster_id": "8", "index": 2, "keys": ["0".repeat(64)], "addresses": []});
     assert_eq!(reader.call("post", "/region/v1/contact", &restored), "unauthenticated");
-    assert_eq!(column(&eu[1].get("/audit?actor=eve@read"), "/action"), ["region.accept"]);
+    assert_eq!(actions_of(&eu, "eve@read"), "region.accept");
     reader.name = "rollouts";
     assert_eq!(reader.call("get", "/api/v1/agents", &Value::Null), "unauthenticated");
 }

@@ -10,6 +10,8 @@ use ampora_base::net::{HttpLimits, HttpVersion, serve_http};
 use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys};
 use ampora_cluster::token::DecodedJoinToken;
+use ampora_rest::problem::Code;
+use ampora_test_kit::{Cluster, TIMEOUT};
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -17,8 +19,10 @@ use futures_util::{StreamExt, stream};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use serde_json::json;
 
-use super::*;
+use super::{add_region, assert_refused};
+use crate::AMPORA;
 use crate::peer::node::{LISTENER_LOCK, TestHandler};
 
 /// Accepts any key. The query parameter `text` selects the response.
@@ -89,9 +93,8 @@ fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
         }
         .encode_invitation()
     };
-    let wrong_key_request = json!({"name": "eu", "token": token([0; 32])});
-    assert_refused(us[1].post("/regions", &wrong_key_request), "region_unreachable", "has an unknown key");
-    assert_eq!(add(&us, "eu", &token(key.key_hash()))["version"], "0.3.0");
+    assert_refused(us[1].try_call(&add_region("eu", &token([0; 32]))), Code::RegionUnreachable, "has an unknown key");
+    assert_eq!(us[1].call(&add_region("eu", &token(key.key_hash()))).version.as_deref(), Some("0.3.0"));
     check_invalid_responses_are_omitted(&us);
 }
 
@@ -109,10 +112,11 @@ fn check_invalid_responses_are_omitted(us: &Cluster) {
     ] {
         us[1].put_group(text);
         us[1].until(&format!("/groups?region=*&text={text}"), reason, |list| {
-            assert_eq!(column(list, "/region"), ["us"]);
+            assert!(list["items"].as_array().unwrap().iter().map(|group| &group["region"]).eq(["us"]), "{list}");
             list["incomplete"][0]["reason"].as_str().unwrap().contains(reason)
         });
     }
-    assert_eq!(column(&get(us, "/groups?region=eu&text=valid").body, "/new"), ["field"]);
+    let valid = us[1].until("/groups?region=eu&text=valid", "a complete list", |list| list["incomplete"][0].is_null());
+    assert_eq!(valid["items"], json!([{"name": "g", "new": "field", "region": "eu"}]));
     assert!(us[1].metric("ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}") >= 5.0);
 }

@@ -8,37 +8,45 @@ mod hostile;
 mod nightly;
 mod rollouts;
 
-use ampora_test_kit::{Agent, Cluster, Response, TIMEOUT, eventually};
-use reqwest::Method;
-use serde_json::{Value, json};
+use std::fmt::Debug;
 
-use crate::AMPORA;
+use ampora_rest::audit::AuditQuery;
+use ampora_rest::client::{CallError, Reply};
+use ampora_rest::endpoint::Call;
+use ampora_rest::problem::Code;
+use ampora_rest::regions::{ADD_REGION, INVITE_REGION, NewInvitation, NewRegion, Region};
+use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_test_kit::{Agent, Cluster, eventually, is_transient, refusal};
+use serde::de::DeserializeOwned;
 
 /// Creates an invitation and returns its token.
-fn invite(host: &Cluster, invitation: &Value) -> String {
-    let created = host[1].post("/regions/invitations", invitation).expect_status(201);
-    created["token"].as_str().unwrap().to_owned()
+fn invite(host: &Cluster, invitation: &NewInvitation) -> String {
+    host[1].call(&INVITE_REGION.call().body(invitation)).token.unwrap()
 }
 
-fn add(cluster: &Cluster, name: &str, token: &str) -> Response {
-    post(cluster, "/regions", &json!({"name": name, "token": token}))
+fn add_region(name: &str, token: &str) -> Call<Region, (), NewRegion> {
+    ADD_REGION.call().body(&NewRegion { name: name.into(), token: token.to_owned() })
 }
 
 /// Creates an invitation on `host`, and uses it to add `host` to `invited` as the region `name`.
-pub(crate) fn connect(host: &Cluster, name: &str, invited: &Cluster, invitation: &Value) {
-    add(invited, name, &invite(host, invitation)).expect_status(201);
+pub(crate) fn connect(host: &Cluster, name: &str, invited: &Cluster, invitation: &NewInvitation) {
+    invited[1].call(&add_region(name, &invite(host, invitation)));
 }
 
-/// Sends a `POST`, and repeats it while the region is unreachable, which can happen briefly on a busy machine.
-fn post(cluster: &Cluster, path: &str, body: &Value) -> Response {
-    eventually(path, || Some(cluster[1].change(Method::POST, path, body)).filter(|response| response.status != 502))
-}
-
-/// Repeats a `GET` until every region has answered in time.
-fn get(cluster: &Cluster, path: &str) -> Response {
-    eventually(path, || {
-        Some(cluster[1].try_get(path)).filter(|response| response.status != 502 && response["incomplete"][0].is_null())
+/// Repeats a read until every region has answered in time, which may take several attempts on a busy machine.
+fn try_read<R: DeserializeOwned + Send, Q>(cluster: &Cluster, call: &Call<R, Q>) -> Result<Reply<R>, CallError> {
+    eventually(&call.request.target(), || {
+        Some(cluster[1].attempt(call, None)).filter(|result| match result {
+            Ok(reply) => reply.json["incomplete"][0].is_null(),
+            Err(error) => !is_transient(error),
+        })
     })
+}
+
+/// Like [`try_read`], for a read that must succeed.
+#[track_caller]
+fn read<R: DeserializeOwned + Send, Q>(cluster: &Cluster, call: &Call<R, Q>) -> R {
+    try_read(cluster, call).unwrap().body
 }
 
 /// Repeats a command until no region is unreachable, then checks that its output contains `expected`.
@@ -51,20 +59,20 @@ fn assert_prints(cluster: &Cluster, command: &str, expected: &str) {
 }
 
 #[track_caller]
-fn assert_refused(problem: Response, code: &str, reason: &str) {
-    assert_eq!(problem["code"], code, "{problem}");
-    assert!(problem["detail"].as_str().unwrap().contains(reason), "{problem}");
+fn assert_refused<R: Debug>(result: Result<R, CallError>, code: Code, reason: &str) {
+    let problem = refusal(result, code);
+    assert!(problem.detail.contains(reason), "{problem:?}");
 }
 
-/// Returns a field of every item of a list.
-fn column(list: &Value, pointer: &str) -> Vec<String> {
-    let items = list["items"].as_array().unwrap_or_else(|| panic!("{list}")).iter();
-    items.map(|item| item.pointer(pointer).unwrap().as_str().unwrap().to_owned()).collect()
+/// Returns the actions of an actor in the audit log, newest first, separated by spaces.
+fn actions_of(cluster: &Cluster, actor: &str) -> String {
+    let records = cluster[1].audit(&AuditQuery { actor: Some(actor.to_owned()), ..AuditQuery::default() });
+    Vec::from_iter(records.iter().map(|record| &*record.action)).join(" ")
 }
 
 /// Connects one agent for each value of the label `conf`, and waits until all are listed.
 fn agents(cluster: &Cluster, labels: &[&str]) -> Vec<Agent> {
     let agents: Vec<_> = labels.iter().map(|label| Agent::connected(label, cluster[1].opamp_addr)).collect();
-    cluster[1].until("/summary", "all agents", |summary| summary["agents"]["healthy"] == labels.len());
+    cluster[1].call_until(&SHOW_SUMMARY.call(), "all agents", |summary| summary.agents.healthy == labels.len());
     agents
 }

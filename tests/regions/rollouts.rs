@@ -6,13 +6,41 @@
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::time::Clock;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::configurations::SHOW_CONFIGURATION;
+use ampora_rest::endpoint::Call;
+use ampora_rest::groups::PutGroup;
+use ampora_rest::problem::Code;
+use ampora_rest::regions::{Grant, NewInvitation};
+use ampora_rest::rollout_plans::{NewRollout, OnGate, RolloutGates};
+use ampora_rest::rollouts::{
+    LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutState, START_ROLLOUT,
+};
+use ampora_test_kit::requests::{self, invitation, put_group, stage};
+use ampora_test_kit::{Cluster, eventually, is_transient};
 
-use super::*;
+use super::{actions_of, agents, assert_prints, assert_refused, connect, try_read};
+use crate::AMPORA;
 
-fn rollout_request(changes: &Value) -> Value {
-    let mut body = json!({"region": "eu", "group": "dev", "configuration": {"name": "edge"}, "max_affected": 2});
-    body.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-    body
+/// A rollout of `edge` to a group of `eu`.
+fn plan(group: &str) -> NewRollout {
+    let plan = NewRollout::new(group.to_owned(), requests::version("edge", None));
+    NewRollout { region: Some("eu".to_owned()), max_affected: Some(2), ..plan }
+}
+
+/// Like [`plan`], with one stage.
+fn staged(group: &str) -> NewRollout {
+    NewRollout { stages: Some(vec![stage(100)]), ..plan(group) }
+}
+
+fn start(plan: &NewRollout) -> Call<Rollout, ChangeQuery, NewRollout> {
+    START_ROLLOUT.call().body(plan)
+}
+
+/// Returns the rollouts of a group, newest first.
+fn rollouts_of(cluster: &Cluster, group: &str) -> Vec<Rollout> {
+    let query = RolloutListQuery { group: Some(group.to_owned()), ..RolloutListQuery::default() };
+    cluster[1].read(&LIST_ROLLOUTS.call().query(&query)).items
 }
 
 #[test]
@@ -20,8 +48,14 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     // Use long intervals, because the test agents do not answer pings while the test makes other calls.
     let eu = AMPORA.cluster_of_one(&["opamp.ping_interval_seconds=3600", "opamp.heartbeat_window_seconds=3600"]);
     let mut us = AMPORA.cluster_of_one(&[]);
-    connect(&eu, "eu", &us, &json!({"name": "us", "grant": "rollouts", "selector": "conf!=prod", "max_affected": 2}));
-    connect(&us, "us", &eu, &json!({"name": "eu"}));
+    let limited = NewInvitation {
+        grant: Some(Grant::Rollouts),
+        selector: Some("conf!=prod".to_owned()),
+        max_affected: Some(2),
+        ..invitation("us")
+    };
+    connect(&eu, "eu", &us, &limited);
+    connect(&us, "us", &eu, &invitation("eu"));
     let mut connected = agents(&eu, &["dev", "dev", "later", "prod", "large", "large", "large"]);
     for group in ["dev", "prod", "large", "empty"] {
         eu[1].assign(group, "a: 1");
@@ -30,23 +64,21 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offers(1);
         agent.apply();
     }
-    let local_rollout = column(&eu[1].get("/rollouts?group=dev"), "/id").remove(0);
+    let local_rollout = rollouts_of(&eu, "dev").remove(0).id;
     // This ends the local rollout.
-    eu[1].change(Method::PUT, "/groups/dev", &json!({"configuration": null}));
+    eu[1].call(&put_group("dev", &PutGroup { configuration: Some(None), ..PutGroup::default() }));
     let hash = us[1].assign("edge", "a: 2");
     check_refusals_store_nothing(&eu, &us, &local_rollout);
 
-    let staged = rollout_request(&json!({"stages": [{"percent": 100}]}));
     let [first, repeated] = [(); 2].map(|()| {
-        let send = || us[1].keyed(Method::POST, "/rollouts", &staged, "once");
-        eventually("an outcome", || Some(send()).filter(|response| (200..500).contains(&response.status))).body
+        let send = || us[1].attempt(&start(&staged("dev")), Some("once"));
+        eventually("an outcome", || Some(send()).filter(|result| !result.as_ref().is_err_and(is_transient)))
+            .unwrap()
+            .body
     });
-    assert_eq!((&first["region"], &first["id"]), (&json!("eu"), &repeated["id"]), "{first}");
-    let id = first["id"].as_str().unwrap();
-    check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, id);
-    let sent = us[1].get("/audit?action=region.send_version");
-    let actor = format!("{}@us", column(&sent, "/actor")[0]);
-    let actions = column(&eu[1].get(&format!("/audit?actor={actor}")), "/action").join(" ");
+    assert_eq!((first.region.as_deref(), &first.id), (Some("eu"), &repeated.id), "{first:?}");
+    check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, &first.id);
+    let actions = actions_of(&eu, &format!("{}@us", us[1].audit_of("region.send_version")[0].actor));
     assert!(actions.ends_with("rollout.pause rollout.start version.create region.accept"), "{actions}");
 
     check_removal_cancels_scheduled_rollouts(&eu, &us);
@@ -55,49 +87,52 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offer_of(&hash);
         agent.apply();
     }
-    eu[1].until(&format!("/rollouts/{id}"), "both agents confirm", |rollout| rollout["counts"]["confirmed"] == 2);
+    eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.confirmed == 2);
 }
 
 fn check_a_local_pause_cannot_be_resumed_remotely(eu: &Cluster, us: &Cluster, id: &str) {
-    let send_command = |from, command: &str| post(from, &format!("/rollouts/{id}/{command}?region=eu"), &json!({}));
+    let [pause, resume] = [PAUSE_ROLLOUT, RESUME_ROLLOUT].map(|command| command.at([id]).in_region("eu"));
     assert_prints(us, &format!("rollouts pause {id} --region eu"), "paused");
-    assert_eq!(send_command(us, "resume").status, 200);
-    assert_eq!(send_command(us, "pause").status, 200);
-    assert_eq!(send_command(eu, "pause")["state"], "paused");
-    assert_refused(send_command(us, "resume"), "region_forbidden", "local operator");
-    assert_eq!(send_command(eu, "resume").status, 200);
+    us[1].call(&resume);
+    us[1].call(&pause);
+    assert_eq!(eu[1].call(&pause).state, RolloutState::Paused);
+    assert_refused(us[1].outcome(&resume), Code::RegionForbidden, "local operator");
+    eu[1].call(&resume);
 }
 
 fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str) {
-    let stages = json!([{"percent": 100}]);
-    for (changes, reason) in [
-        (json!({"group": "prod"}), "0 of 1"),
-        (json!({"group": "empty"}), "0 of 0"),
-        (json!({"replaces": local_rollout}), "not started by"),
-        (json!({"allow_missing": true}), "components"),
-        (json!({"stages": stages, "on_gate": "pause"}), "by itself"),
-        (json!({"stages": stages, "gates": {"failed_percent": 6}}), "not loosen"),
+    let loose = RolloutGates { failed_percent: 6, ..RolloutGates::default() };
+    for (plan, code, reason) in [
+        (plan("prod"), Code::RegionForbidden, "0 of 1"),
+        (plan("empty"), Code::RegionForbidden, "0 of 0"),
+        (
+            NewRollout { replaces: Some(local_rollout.to_owned()), ..plan("dev") },
+            Code::RegionForbidden,
+            "not started by",
+        ),
+        (NewRollout { allow_missing: true, ..plan("dev") }, Code::RegionForbidden, "components"),
+        (NewRollout { on_gate: Some(OnGate::Pause), ..staged("dev") }, Code::RegionForbidden, "by itself"),
+        (NewRollout { gates: Some(loose), ..staged("dev") }, Code::RegionForbidden, "not loosen"),
+        (NewRollout { max_affected: None, ..plan("dev") }, Code::ValidationFailed, "needs max_affected"),
+        (NewRollout { max_affected: Some(1), ..plan("dev") }, Code::TooManyAffected, "2 agents would change"),
+        (NewRollout { region: Some("*".to_owned()), ..plan("dev") }, Code::RegionNotFound, "*"),
+        (NewRollout { max_affected: Some(9), ..plan("large") }, Code::TooManyAffected, "us may change 2"),
     ] {
-        assert_refused(post(us, "/rollouts", &rollout_request(&changes)), "region_forbidden", reason);
+        assert_refused(us[1].outcome(&start(&plan)), code, reason);
     }
-    for (changes, code, reason) in [
-        (json!({"max_affected": null}), "validation_failed", "needs max_affected"),
-        (json!({"max_affected": 1}), "too_many_affected", "2 agents would change"),
-        (json!({"region": "*"}), "region_not_found", "*"),
-        (json!({"group": "large", "max_affected": 9}), "too_many_affected", "us may change 2"),
-    ] {
-        assert_refused(post(us, "/rollouts", &rollout_request(&changes)), code, reason);
-    }
-    assert_refused(post(eu, "/rollouts/1/pause?region=us", &json!({})), "region_read_only", "eu");
+    assert_refused(eu[1].outcome(&PAUSE_ROLLOUT.at(["1"]).in_region("us")), Code::RegionReadOnly, "eu");
     assert_prints(us, "rollouts start dev --config edge --region eu --dry-run", "us.edge@1");
-    assert_refused(get(eu, "/configurations/us.edge"), "configuration_not_found", "");
+    assert_refused(try_read(eu, &SHOW_CONFIGURATION.at(["us.edge"])), Code::ConfigurationNotFound, "");
 }
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
-    eu[1].change(Method::PUT, "/groups/later", &json!({"selector": "conf=later"}));
+    eu[1].call(&put_group("later", &requests::selecting("conf=later")));
     let tomorrow = rfc3339(SystemClock.wall_ms() + 86_400_000);
-    let plan = json!({"group": "later", "stages": [{"percent": 100}], "start_at": tomorrow});
-    assert_eq!(post(us, "/rollouts", &rollout_request(&plan))["state"], "scheduled");
+    let scheduled = us[1].call(&start(&NewRollout { start_at: Some(tomorrow), ..staged("later") }));
+    assert_eq!(scheduled.state, RolloutState::Scheduled);
     eu[1].run(&["regions", "remove", "us"]);
-    assert_eq!(column(&eu[1].get("/rollouts?group=later"), "/state"), ["cancelled"]);
+    assert_eq!(
+        Vec::from_iter(rollouts_of(eu, "later").into_iter().map(|rollout| rollout.state)),
+        [RolloutState::Cancelled]
+    );
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ampora_rest::groups::{Group, GroupVersion, Pace};
 use ampora_simulate::{Profile, SimulationPlan};
-use ampora_test_kit::{Node, Wait, within};
-use serde_json::{Value, json};
+use ampora_test_kit::{Node, Wait, requests, within};
 
 use crate::AMPORA;
 use crate::simulated;
@@ -33,8 +33,7 @@ impl Fleet {
         let node = AMPORA.start(settings);
         let agents = simulated::Fleet::start(plan(&[&node], count, profile));
         WAIT.until("all agents have reported", || {
-            let list = node.get("/agents?limit=1000");
-            list["items"].as_array().unwrap().iter().filter(|agent| agent["health"].is_object()).count() >= count
+            node.agents().iter().filter(|agent| agent.health.is_some()).count() >= count
         });
         Self { agents, node }
     }
@@ -43,8 +42,8 @@ impl Fleet {
     pub(crate) fn start_configured(count: usize, profile: Profile, settings: &[&str]) -> Self {
         let fleet = Self::start(count, profile, settings);
         fleet.create_version(GOOD_CONFIG);
-        fleet.put_group(&json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"}));
-        fleet.until("all agents run the good version", |group| group["confirmed"] == count);
+        fleet.node.call(&requests::put_group("all", &requests::assigning_at_once("edge", "*")));
+        fleet.until("all agents run the good version", |group| group.confirmed == count);
         fleet
     }
 
@@ -57,14 +56,14 @@ impl Fleet {
     }
 
     /// Creates the next version of `edge` and returns the reference to it that groups use.
-    pub(crate) fn create_version(&self, yaml: &str) -> Value {
+    pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
         let (version, hash) = self.node.create_version("edge", yaml);
-        json!({"name": "edge", "version": version, "hash": hash})
+        GroupVersion { name: "edge".into(), version, hash }
     }
 
-    /// Changes the group.
-    pub(crate) fn put_group(&self, body: &Value) {
-        self.node.put("/groups/all", body).expect_success();
+    /// Assigns the newest version of `edge` to the group. Without `pace`, the group keeps its pace.
+    pub(crate) fn assign(&self, pace: Option<Pace>) {
+        self.node.call(&requests::put_group("all", &requests::assigning("edge", pace)));
     }
 
     /// Stops all agents and starts only the first `count` of them again. The records of the others remain.
@@ -73,27 +72,22 @@ impl Fleet {
         let fleet =
             Self { agents: simulated::Fleet::start(plan(&[&self.node], count, Profile::Idle)), node: self.node };
         fleet.until("only some agents are connected and run the configuration", |group| {
-            group["confirmed"] == count && group["disconnected"] == before - count
+            group.confirmed == count && group.disconnected == before - count
         });
         fleet
     }
 
-    /// Posts an action to the group, such as `quarantine/lift` or `revert`.
-    pub(crate) fn group_action(&self, action: &str) -> Value {
-        self.node.post(&format!("/groups/all/{action}"), &Value::Null).expect_success()
-    }
-
     /// Returns the group.
-    pub(crate) fn group(&self) -> Value {
-        self.node.get("/groups/all")
+    pub(crate) fn group(&self) -> Group {
+        self.node.group("all")
     }
 
     /// Waits until the group is in the expected state.
     #[track_caller]
-    pub(crate) fn until(&self, what: &str, mut condition: impl FnMut(&Value) -> bool) {
+    pub(crate) fn until(&self, what: &str, mut condition: impl FnMut(&Group) -> bool) {
         WAIT.until(what, || {
             let group = self.group();
-            condition(&group).then_some(()).ok_or_else(|| format!("{group:#} {:?}", self.agents.summary()))
+            condition(&group).then_some(()).ok_or_else(|| format!("{group:#?} {:?}", self.agents.summary()))
         });
     }
 

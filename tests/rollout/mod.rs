@@ -6,9 +6,12 @@ mod webhook;
 
 use std::time::Duration;
 
+use ampora_rest::agents::ConfigCondition;
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::groups::{Group, LIFT_QUARANTINE, Pace, PutGroup, REVERT_GROUP};
 use ampora_simulate::Profile;
+use ampora_test_kit::requests::{assigning, put_group};
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
-use serde_json::json;
 
 /// Number of agents. The first batch is a small part of them.
 const AGENTS: usize = 400;
@@ -20,21 +23,27 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 /// such an agent.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns the number of the group's quarantined version.
+fn quarantined(group: &Group) -> Option<u32> {
+    group.quarantined.as_ref().map(|quarantine| quarantine.version)
+}
+
+/// Returns the number of agents that the open rollout has reached.
+fn batch_size(group: &Group) -> Option<u64> {
+    group.window.as_ref().map(|window| window.agents.into())
+}
+
 #[test]
 fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
     let fleet = Fleet::start(AGENTS, Profile::Refusing, &[]);
     let good = fleet.create_version(GOOD_CONFIG);
-    fleet.put_group(&json!({"selector": "*", "configuration": {"name": "edge"}}));
+    fleet.node.call(&put_group("all", &PutGroup { selector: Some("*".to_owned()), ..assigning("edge", None) }));
     let mut batch_sizes = Vec::new();
     fleet.until("all agents run the good version", |group| {
-        if let Some(window) = group["window"]["agents"].as_u64() {
-            batch_sizes.push(window);
-        }
-        assert!(
-            group["confirmed"].as_u64()
-                <= batch_sizes.last().copied().or(Some(0)).max(group["settled"].is_object().then_some(AGENTS as u64))
-        );
-        group["settled"] == good && group["confirmed"] == AGENTS
+        batch_sizes.extend(batch_size(group));
+        let reached = if group.settled.is_some() { AGENTS as u64 } else { batch_sizes.last().copied().unwrap_or(0) };
+        assert!(group.confirmed as u64 <= reached, "{group:?}");
+        group.settled.as_ref() == Some(&good) && group.confirmed == AGENTS
     });
     batch_sizes.dedup();
     // Polling may miss any of the batches, so only check that the observed sizes belong to this sequence.
@@ -45,28 +54,28 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
     );
 
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}}));
+    fleet.assign(None);
     fleet.until("the version is quarantined and all agents run the previous one", |group| {
-        assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
-        group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
+        quarantined(group) == Some(2) && group.confirmed == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     let group = fleet.group();
-    assert_eq!((&group["settled"], &group["confirmed"]), (&good, &json!(AGENTS)));
-    let agent = &fleet.node.get("/agents?limit=1")["items"][0];
-    assert_eq!(agent["config"]["why"], "quarantined", "{agent}");
+    assert_eq!((group.settled.as_ref(), group.confirmed), (Some(&good), AGENTS));
+    let agent = &fleet.node.agents()[0];
+    assert_eq!(agent.config.why, ConfigCondition::Quarantined.into(), "{agent:?}");
     fleet.until_metric("ampora_config_quarantined", 1.0);
 
     let before = fleet.bad_offers();
-    fleet.group_action("quarantine/lift");
+    fleet.node.call(&LIFT_QUARANTINE.at(["all"]));
     fleet.until("the version failed again", |group| {
-        assert!(fleet.bad_offers() <= before + FIRST_BATCH, "{group}");
-        group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        assert!(fleet.bad_offers() <= before + FIRST_BATCH, "{group:?}");
+        quarantined(group) == Some(2) && group.confirmed == AGENTS
     });
     assert!(fleet.bad_offers() >= before + 3, "should be offered again");
-    let group = fleet.group_action("revert");
-    assert_eq!((&group["next"], &group["settled"]), (&json!(null), &good));
+    let group = fleet.node.call(&REVERT_GROUP.at(["all"]));
+    assert_eq!((group.next, group.settled), (None, Some(good)));
     fleet.until_metric("ampora_config_quarantined", 0.0);
 }
 
@@ -75,10 +84,10 @@ fn a_version_that_makes_agents_unhealthy_is_reverted() {
     // An agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &["rollout.confirm_timeout_seconds=10"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
+    fleet.assign(Some(Pace::SlowStart));
     fleet.until("the version is quarantined and all agents run the previous one", |group| {
-        assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
-        group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
+        quarantined(group) == Some(2) && group.confirmed == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
@@ -89,16 +98,16 @@ fn a_version_that_makes_agents_unhealthy_is_reverted() {
 fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=1"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
+    fleet.assign(Some(Pace::SlowStart));
     fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH);
     std::thread::sleep(OBSERVATION_TIME);
     let group = fleet.group();
-    assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
+    assert_eq!(batch_size(&group), Some(FIRST_BATCH), "{group:?}");
     assert_eq!(fleet.bad_offers(), FIRST_BATCH);
     let offers = fleet.offers();
-    fleet.group_action("revert");
+    fleet.node.call(&REVERT_GROUP.at(["all"]));
     fleet.until("the first batch is offered the previous version", |group| {
-        fleet.offers() == offers + FIRST_BATCH && group["confirmed"] == AGENTS
+        fleet.offers() == offers + FIRST_BATCH && group.confirmed == AGENTS
     });
 }
 
@@ -106,15 +115,15 @@ fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
 fn a_rollout_to_all_agents_at_once_is_reverted_too() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Refusing, &[]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "all-at-once"}));
+    fleet.assign(Some(Pace::AllAtOnce));
     fleet.until("the version is quarantined and all agents run the previous one", |group| {
-        group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        quarantined(group) == Some(2) && group.confirmed == AGENTS
     });
     fleet.until_metric("ampora_config_quarantined", 1.0);
     fleet.create_version("good: 3\n");
-    fleet.put_group(&json!({"configuration": {"name": "edge"}}));
+    fleet.assign(None);
     fleet.until("a corrected version replaces it", |group| {
-        group["settled"]["version"] == 3 && group["confirmed"] == AGENTS
+        group.settled.as_ref().is_some_and(|settled| settled.version == 3) && group.confirmed == AGENTS
     });
     fleet.until_metric("ampora_config_quarantined", 0.0);
 }
@@ -123,13 +132,13 @@ fn a_rollout_to_all_agents_at_once_is_reverted_too() {
 fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     let mut fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=600"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
+    fleet.assign(Some(Pace::SlowStart));
     fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH);
     fleet.restart();
     std::thread::sleep(OBSERVATION_TIME);
     let group = fleet.group();
-    assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
-    assert_eq!(group["confirmed"], 0, "{group}");
+    assert_eq!(batch_size(&group), Some(FIRST_BATCH), "{group:?}");
+    assert_eq!(group.confirmed, 0, "{group:?}");
     assert!(fleet.bad_offers() <= 2 * FIRST_BATCH, "the same ten agents receive it at most twice");
 }
 
@@ -138,21 +147,23 @@ fn a_restart_of_the_server_does_not_enlarge_the_batch() {
 fn the_first_batch_of_a_small_group_is_one_agent() {
     let fleet = Fleet::start_configured(6, Profile::Refusing, &[]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
-    fleet.until("one agent rejects the version", |group| group["failed"] == 1);
+    fleet.assign(Some(Pace::SlowStart));
+    fleet.until("one agent rejects the version", |group| group.failed == 1);
     std::thread::sleep(OBSERVATION_TIME);
     assert_eq!(fleet.bad_offers(), 1);
     let good = fleet.create_version("good: 3\n");
-    fleet.put_group(&json!({"configuration": {"name": "edge"}}));
-    fleet.until("all agents run the corrected version", |group| group["settled"] == good && group["confirmed"] == 6);
+    fleet.assign(None);
+    fleet.until("all agents run the corrected version", |group| {
+        group.settled.as_ref() == Some(&good) && group.confirmed == 6
+    });
 }
 
 #[test]
 fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agents_fail() {
     let fleet = Fleet::start_configured(1, Profile::Refusing, &["rollout.confirm_timeout_seconds=1"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
-    fleet.until("the rollout has ended", |group| group["quarantined"]["version"] == 2 && group["rollout"].is_null());
+    fleet.assign(Some(Pace::SlowStart));
+    fleet.until("the rollout has ended", |group| quarantined(group) == Some(2) && group.rollout.is_none());
 }
 
 /// Agents that no longer exist neither delay a rollout nor count as affected.
@@ -161,14 +172,14 @@ fn a_rollout_does_not_wait_for_disconnected_agents() {
     let fleet = Fleet::start_configured(200, Profile::Idle, &[]);
     let fleet = fleet.shrink_to(20);
     let good = fleet.create_version("good: 2\n");
-    let change = json!({"configuration": {"name": "edge"}, "pace": "slow-start"});
-    let dry_run = fleet.node.put("/groups/all?dry_run=true", &change).expect_success();
-    assert_eq!(dry_run["would_change"]["count"], 20, "{dry_run}");
-    assert_eq!(dry_run["would_change"]["disconnected"], 180, "{dry_run}");
+    let change = put_group("all", &assigning("edge", Some(Pace::SlowStart)));
+    let dry_run = change.clone().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
+    let would_change = fleet.node.call(&dry_run).would_change.unwrap();
+    assert_eq!((would_change.count, would_change.disconnected), (20, 180));
     let began = std::time::Instant::now();
-    fleet.put_group(&change);
+    fleet.node.call(&change);
     fleet.until("all connected agents run the version", |group| {
-        group["settled"] == good && group["confirmed"] == 20 && group["disconnected"] == 180
+        group.settled.as_ref() == Some(&good) && group.confirmed == 20 && group.disconnected == 180
     });
     assert!(began.elapsed() < CONFIRM_TIMEOUT, "{:?}", began.elapsed());
 }

@@ -1,9 +1,9 @@
 //! Tests rollouts that proceed in stages. The agents themselves count the offers that they receive.
 
+use ampora_rest::rollout_plans::{NewRollout, NewStage};
+use ampora_rest::rollouts::{Gate, LIST_ROLLOUTS, RolloutState, START_ROLLOUT, StageState};
 use ampora_simulate::{Profile, SimulationPlan};
-use ampora_test_kit::{Cluster, within};
-use reqwest::Method;
-use serde_json::{Value, json};
+use ampora_test_kit::{Api, Cluster, requests, within};
 
 use super::fleet::{BAD_CONFIG, GOOD_CONFIG, ROLLOUT_TIMEOUT, plan};
 use crate::AMPORA;
@@ -44,40 +44,43 @@ impl Rings {
         rings
     }
 
-    fn until(&self, slot: u64, path: &str, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        self.cluster[slot].until_within(ROLLOUT_TIMEOUT, path, what, condition)
+    /// Returns the API of a node, with time to wait for a rollout.
+    fn node(&self, slot: u64) -> Api {
+        self.cluster[slot].within(ROLLOUT_TIMEOUT)
     }
 
     fn until_all_run(&self, version: u32) {
-        self.until(1, "/groups/edge", "all agents run the settled version", |group| {
-            group["settled"]["version"] == version && group["confirmed"] == self.size
+        self.node(1).until_group("edge", "all agents run the settled version", |group| {
+            group.settled.as_ref().is_some_and(|settled| settled.version == version) && group.confirmed == self.size
         });
     }
 
     fn newest_rollout_id(&self) -> String {
-        self.cluster[1].get("/rollouts")["items"][0]["id"].as_str().unwrap().to_owned()
+        self.cluster[1].read(&LIST_ROLLOUTS.call()).items.remove(0).id
     }
 
-    /// Starts a rollout to the canaries and then to all. Returns its path.
+    /// Starts a rollout to the canaries and then to all. Returns its ID.
     fn start(&self, soak_seconds: u32) -> String {
-        let body = json!({
-            "group": "edge",
-            "configuration": {"name": "edge", "version": 2},
-            "replaces": self.newest_rollout_id(),
-            "stages": [{"selector": "ring=canary", "soak_seconds": soak_seconds}, {"percent": 100}],
-        });
-        let rollout = self.cluster[1].change(Method::POST, "/rollouts", &body).expect_status(201);
-        format!("/rollouts/{}", rollout["id"].as_str().unwrap())
+        let canaries = NewStage {
+            selector: Some("ring=canary".to_owned()),
+            soak_seconds: Some(soak_seconds),
+            ..NewStage::default()
+        };
+        let plan = NewRollout {
+            replaces: Some(self.newest_rollout_id()),
+            stages: Some(vec![canaries, requests::stage(100)]),
+            ..NewRollout::new("edge".to_owned(), requests::version("edge", Some(2)))
+        };
+        self.cluster[1].call(&START_ROLLOUT.call().body(&plan)).id
     }
 
     /// Waits for the rollback, and checks that only canaries have ever received the version.
-    fn assert_contained(&self, path: &str, gate: &str) {
-        let rollout = self.until(1, path, "the rollout has ended", |rollout| rollout["ended_at"].is_string());
-        let stages = &rollout["stages"];
+    fn assert_contained(&self, id: &str, gate: Gate) {
+        let rollout = self.node(1).until_rollout(id, "the rollout has ended", |rollout| rollout.ended_at.is_some());
         assert_eq!(
-            [&rollout["state"], &rollout["gate"], &stages[0]["state"], &stages[1]["state"]],
-            ["rolled_back", gate, "stopped", "pending"],
-            "{rollout:#}"
+            (&rollout.state, &rollout.gate, &rollout.stages[0].state, &rollout.stages[1].state),
+            (&RolloutState::RolledBack, &Some(gate), &StageState::Stopped, &StageState::Pending),
+            "{rollout:#?}"
         );
         self.until_all_run(1);
         let offers = self.offers();
@@ -94,19 +97,19 @@ impl Rings {
 #[test]
 fn a_version_that_some_agents_reject_is_stopped_inside_its_stage() {
     let rings = Rings::new(AMPORA.cluster_of_three(&[]), &[1, 2, 3], 100, Profile::Refusing);
-    rings.assert_contained(&rings.start(0), "failed");
+    rings.assert_contained(&rings.start(0), Gate::Failed);
 }
 
 #[test]
 fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
     let cluster = AMPORA.cluster_of_one(&["rollout.confirm_timeout_seconds=1"]);
     let mut rings = Rings::new(cluster, &[1], 100, Profile::Idle);
-    let path = rings.start(3_600);
-    rings.until(1, &path, "the canaries soak", |rollout| {
-        rollout["state"] == "soaking" && rollout["stages"][0]["confirmed"] == 10
+    let id = rings.start(3_600);
+    rings.node(1).until_rollout(&id, "the canaries soak", |rollout| {
+        rollout.state == RolloutState::Soaking && rollout.stages[0].confirmed == 10
     });
     rings.size -= rings.agents.remove(1).leave().agents;
-    rings.assert_contained(&path, "disconnected");
+    rings.assert_contained(&id, Gate::Disconnected);
     for name in [
         r#"ampora_rollout_gate_fired_total{gate="disconnected"}"#,
         r#"ampora_rollout_state_transitions_total{from="soaking",to="rolling_back"}"#,
@@ -128,15 +131,14 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let start = ["start", "edge", "--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
     let preview = run(&[&start[..], &["--dry-run"]].concat());
     let id = run(&start).trim().to_owned();
-    let rollout = rings.until(1, &format!("/rollouts/{id}"), "the first stage waits", |rollout| {
-        rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25
+    let rollout = rings.node(1).until_rollout(&id, "the first stage waits", |rollout| {
+        rollout.state == RolloutState::Waiting && rollout.stages[0].confirmed == 25
     });
-    let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]].map(|time| time.as_str().unwrap());
-    assert!(start <= opened, "{rollout:#}");
-    let agents = rings.cluster[1].get("/agents?limit=100");
-    let agents = agents["items"].as_array().unwrap().iter();
-    let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
-    let mut reached: Vec<_> = reached.filter_map(|agent| agent["instance_uid"].as_str()).collect();
+    let [start, opened] = [&rollout.start_at, &rollout.stages[0].opened_at].map(|time| time.as_ref().unwrap());
+    assert!(start <= opened, "{rollout:#?}");
+    let agents = rings.cluster[1].agents().into_iter();
+    let reached = agents.filter(|agent| agent.config.desired.as_ref().is_some_and(|desired| desired.version == 2));
+    let mut reached: Vec<_> = reached.map(|agent| agent.instance_uid.to_string()).collect();
     reached.sort_unstable();
     assert_eq!(reached, preview.lines().take(25).collect::<Vec<_>>());
     assert_eq!(rings.offers().iter().sum::<u64>(), 25);
@@ -146,10 +148,9 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     rings.until_all_run(2);
 
     // A confirmed rollout does not block the next one while it watches for late failures.
-    let path = format!("/rollouts/{id}");
-    rings.until(1, &path, "all agents are counted", |rollout| rollout["counts"]["confirmed"] == 100);
+    rings.node(1).until_rollout(&id, "all agents are counted", |rollout| rollout.counts.confirmed == 100);
     run(&["start", "edge", "--config=edge@1", "--stages=100"]);
-    assert_eq!(rings.cluster[1].get(&path)["state"], "succeeded");
+    assert_eq!(rings.cluster[1].rollout(&id).state, RolloutState::Succeeded);
 }
 
 mod nightly {
@@ -160,20 +161,20 @@ mod nightly {
     #[test]
     fn a_bad_version_stays_within_its_stage_despite_a_leader_crash_and_a_partition() {
         let mut rings = Rings::new(AMPORA.cluster_on_a_net(&[]), &[1, 2, 3], 2_000, Profile::Breaking);
-        let path = rings.start(0);
+        let id = rings.start(0);
         within(ROLLOUT_TIMEOUT).until("the first offer", || rings.agents[0].summary().bad_offers > 0);
         for slot in 1..=3 {
-            rings.until(slot, &path, "every node has the rollout", |_| true);
+            rings.node(slot).until_rollout(&id, "every node has the rollout", |_| true);
         }
         let leader = rings.cluster[1].leader();
         rings.cluster.keep_addresses(leader);
         rings.cluster.kill(leader);
         let cut_off = rings.cluster.other_node(leader);
         rings.cluster.net().isolate(cut_off);
-        assert_eq!(rings.cluster[cut_off].get(&path)["gate"], Value::Null);
+        assert_eq!(rings.cluster[cut_off].rollout(&id).gate, None);
         rings.cluster.start_again(leader);
-        rings.until(leader, &path, "the majority stops the rollout", |rollout| rollout["gate"].is_string());
+        rings.node(leader).until_rollout(&id, "the majority stops the rollout", |rollout| rollout.gate.is_some());
         rings.cluster.net().heal();
-        rings.assert_contained(&path, "unhealthy");
+        rings.assert_contained(&id, Gate::Unhealthy);
     }
 }

@@ -1,11 +1,12 @@
 //! Tests the webhook that is called when a failing version is quarantined. The receiver fails the first request, so the
 //! node must retry.
 
+use ampora_rest::groups::Pace;
 use ampora_simulate::Profile;
 use ampora_test_kit::within;
 use axum::{Json, Router, routing::post};
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 
 use super::fleet::{BAD_CONFIG, Fleet, ROLLOUT_TIMEOUT};
@@ -25,7 +26,7 @@ fn a_quarantine_is_posted_again_after_a_failure() {
 
     let fleet = Fleet::start_configured(20, Profile::Refusing, &[&setting]);
     fleet.create_version(BAD_CONFIG);
-    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}));
+    fleet.assign(Some(Pace::SlowStart));
     let mut next_request = || within(ROLLOUT_TIMEOUT).until("a request", || requests.try_recv());
     let (first, respond) = next_request();
     // Sending fails if the request has already timed out, but the node retries after a timeout too.

@@ -1,25 +1,45 @@
 //! Tests that lists, counts and events are merged across regions, using three clusters that are connected in a ring.
 
-use crate::cluster::events::Events;
-use crate::regions::*;
+use std::sync::Arc;
 
-/// Reads all pages, two items at a time. Returns a field of each item with its region.
-fn read_pages(cluster: &Cluster, path: &str, pointer: &str) -> Vec<String> {
-    let (mut items, mut cursor) = (Vec::new(), String::new());
-    loop {
-        let page = get(cluster, &format!("{path}&limit=2{cursor}")).body;
-        items.extend(
-            column(&page, pointer)
-                .iter()
-                .zip(column(&page, "/region"))
-                .map(|(value, region)| format!("{value}@{region}")),
-        );
-        let Some(token) = page["continue"].as_str() else {
-            return items;
-        };
+use ampora_rest::agents::{
+    AgentListQuery, AgentRowList, BodyQuery, COUNT_AGENTS, CountsQuery, FullAgentList, SHOW_AGENT,
+    SHOW_EFFECTIVE_CONFIG,
+};
+use ampora_rest::endpoint::Call;
+use ampora_rest::groups::{LIST_GROUPS, PutGroup, SHOW_GROUP};
+use ampora_rest::problem::Code;
+use ampora_rest::regions::LIST_REGIONS;
+use ampora_rest::rollouts::LIST_ROLLOUTS;
+use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_test_kit::requests::{invitation, list_agents, list_rows, put_group};
+use ampora_test_kit::{Cluster, eventually};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::AMPORA;
+use crate::cluster::events::Events;
+use crate::regions::{agents, assert_prints, assert_refused, connect, read, try_read};
+
+/// Reads all pages, two items at a time. Returns what `describe` says about their items.
+fn read_pages<R: DeserializeOwned + Send, Q>(
+    cluster: &Cluster,
+    call: Call<R, Q>,
+    describe: impl Fn(R) -> Vec<String>,
+) -> Vec<String> {
+    let (mut items, mut next) = (Vec::new(), Some(call.limit(2)));
+    while let Some(call) = next {
         assert!(items.len() < 20, "{items:?}");
-        cursor = format!("&continue={token}");
+        let reply = try_read(cluster, &call).unwrap();
+        next = reply.continue_token().map(|token| call.after(token));
+        items.extend(describe(reply.body));
     }
+    items
+}
+
+/// Returns `NAME@REGION`.
+fn at(name: &str, region: &Option<Arc<str>>) -> String {
+    format!("{name}@{}", region.as_deref().unwrap())
 }
 
 #[test]
@@ -29,23 +49,26 @@ fn a_cluster_merges_its_regions_and_reports_unreachable_ones() {
         AMPORA.cluster_of_one(&[]),
         AMPORA.cluster_of_one(&[]),
     );
-    connect(&eu, "eu", &us, &json!({"name": "us"}));
-    connect(&us, "us", &ap, &json!({"name": "ap"}));
-    connect(&ap, "ap", &eu, &json!({"name": "eu"}));
+    connect(&eu, "eu", &us, &invitation("us"));
+    connect(&us, "us", &ap, &invitation("ap"));
+    connect(&ap, "ap", &eu, &invitation("eu"));
     let connected = [agents(&eu, &["a", "ab", "c"]), agents(&us, &["aa", "b"]), agents(&ap, &["z"])];
     for cluster in [&us, &eu] {
         cluster[1].put_group("idle");
         cluster[1].assign("edge", "a: 1");
     }
-    eu[1].change(Method::PUT, "/groups/idle", &json!({"variables": {"password": "hunter2"}}));
-    let sees_secret = [&eu, &us].map(|from| get(from, "/groups/idle?region=eu").body.to_string().contains("hunter2"));
+    let variables = Some([("password".into(), "hunter2".into())].into());
+    eu[1].call(&put_group("idle", &PutGroup { variables, ..PutGroup::default() }));
+    let show = SHOW_GROUP.at(["idle"]).in_region("eu");
+    let sees_secret = [&eu, &us].map(|from| try_read(from, &show).unwrap().json.to_string().contains("hunter2"));
     assert_eq!(sees_secret, [true, false]);
     check_lists_are_merged(&us);
-    let uid = connected[0][0].uid;
-    assert_eq!(get(&us, &format!("/agents/{uid}?region=*"))["region"], "eu");
-    assert_eq!(get(&us, &format!("/agents/{uid}/effective-config?region=eu"))["redacted"], true);
-    assert_refused(get(&us, &format!("/agents/{uid}/effective-config?region=eu&raw=true")), "forbidden", "eu: ");
-    assert_refused(get(&ap, &format!("/agents/{uid}?region=*")), "agent_not_found", "no region");
+    let uid = connected[0][0].uid.to_string();
+    let (show, effective) = (SHOW_AGENT.at([&uid]).in_region("*"), SHOW_EFFECTIVE_CONFIG.at([&uid]).in_region("eu"));
+    assert_eq!(read(&us, &show).region.as_deref(), Some("eu"));
+    assert!(read(&us, &effective).redacted);
+    assert_refused(try_read(&us, &effective.query(&BodyQuery { raw: Some(true) })), Code::Forbidden, "eu: ");
+    assert_refused(try_read(&ap, &show), Code::AgentNotFound, "no region");
     assert_prints(&us, "agents list --region all", &format!("eu       {uid}"));
     assert_prints(&us, "status --region eu", "3 total");
     assert_prints(&us, "groups delete idle --region eu", "not a parameter of this call");
@@ -57,32 +80,48 @@ fn a_cluster_merges_its_regions_and_reports_unreachable_ones() {
 fn check_outage_is_reported(eu: &mut Cluster, us: &Cluster) {
     let mut events = Events::open(&us[1], &us[1].token, "group.*&region=*", "");
     eu.kill(1);
-    let groups = us[1].get("/groups?region=*");
-    assert_eq!(column(&groups, "/region"), ["us"; 3]);
-    assert_eq!(groups["incomplete"][0]["region"], "eu");
+    let groups = us[1].read(&LIST_GROUPS.call().in_region("*"));
+    assert_eq!(Vec::from_iter(groups.items.iter().map(|group| group.region.as_deref())), [Some("us"); 3]);
+    assert_eq!(&*groups.incomplete.unwrap()[0].region, "eu");
     assert!(us[1].try_run(&["groups", "list", "--region", "eu"]).failed(1).contains("eu has been unreachable since"));
     events.skip_to("\"state\":\"unreachable\"");
-    assert_eq!(us[1].get("/summary?region=*")["incomplete"][0]["since"], us[1].get("/regions")["items"][0]["since"]);
+    let missing = us[1].read(&SHOW_SUMMARY.call().in_region("*")).incomplete.unwrap();
+    assert_eq!(missing[0].since, us[1].read(&LIST_REGIONS.call()).items[0].since);
     eu.start_again(1);
     events.skip_to("\"state\":\"reachable\"");
     eventually("the metric", || us[1].metric("ampora_region_reachable{region=\"eu\"}") == 1.0);
 }
 
 fn check_lists_are_merged(us: &Cluster) {
+    let sorted_by = |sort: &str| AgentListQuery { sort: Some(sort.to_owned()), ..AgentListQuery::default() };
+    let of_agents =
+        |page: FullAgentList| page.items.iter().map(|agent| at(&agent.labels["conf"], &agent.region)).collect();
+    let of_rows = |page: AgentRowList| page.items.iter().map(|row| at(&row.labels["conf"], &row.region)).collect();
+    let ascending = list_agents().query(&sorted_by("conf"));
+    let descending = list_rows().query(&AgentListQuery { labels: Some("conf".to_owned()), ..sorted_by("-conf") });
     let mut sorted = ["a@eu", "aa@us", "ab@eu", "b@us", "c@eu"];
-    assert_eq!(read_pages(us, "/agents?region=*&sort=conf", "/labels/conf"), sorted);
+    assert_eq!(read_pages(us, ascending.clone().in_region("*"), of_agents), sorted);
     sorted.reverse();
-    assert_eq!(read_pages(us, "/agents?region=*&sort=-conf&fields=row&labels=conf", "/labels/conf"), sorted);
-    assert_eq!(read_pages(us, "/agents?region=us&sort=conf", "/labels/conf"), ["aa@us", "b@us"]);
-    assert_eq!(read_pages(us, "/groups?region=*", "/name"), ["edge@eu", "edge@us", "idle@eu", "idle@us"]);
-    assert_eq!(read_pages(us, "/rollouts?region=*", "/group"), ["edge@eu", "edge@us"]);
-    assert_eq!(get(us, "/agents/counts?region=*&by=name")["total"], 5);
-    assert_eq!(get(us, "/summary?region=*")["agents"]["total"], 5);
-    let first = get(us, "/agents?region=*&limit=1").body;
-    assert_eq!(first["total"], 5);
-    let other = format!("/agents?region=eu&continue={}", first["continue"].as_str().unwrap());
-    assert_refused(get(us, &other), "continue_invalid", "other filters");
-    assert_refused(get(us, "/agents?region=eu&filter=("), "invalid_selector", "eu: ");
+    assert_eq!(read_pages(us, descending.in_region("*"), of_rows), sorted);
+    assert_eq!(read_pages(us, ascending.in_region("us"), of_agents), ["aa@us", "b@us"]);
+    let groups = read_pages(us, LIST_GROUPS.call().in_region("*"), |page| {
+        page.items.iter().map(|group| at(&group.name, &group.region)).collect()
+    });
+    assert_eq!(groups, ["edge@eu", "edge@us", "idle@eu", "idle@us"]);
+    let rollouts = read_pages(us, LIST_ROLLOUTS.call().in_region("*"), |page| {
+        page.items.iter().map(|rollout| at(&rollout.group, &rollout.region)).collect()
+    });
+    assert_eq!(rollouts, ["edge@eu", "edge@us"]);
+
+    let by_name = CountsQuery { by: Some("name".to_owned()), ..CountsQuery::default() };
+    assert_eq!(read(us, &COUNT_AGENTS.call().query(&by_name).in_region("*")).total, 5);
+    assert_eq!(read(us, &SHOW_SUMMARY.call().in_region("*")).agents.total, 5);
+    let first = read(us, &list_rows().in_region("*").limit(1));
+    assert_eq!(first.total, Some(5));
+    let other = list_rows().in_region("eu").after(&first.r#continue.unwrap());
+    assert_refused(try_read(us, &other), Code::ContinueInvalid, "other filters");
+    let invalid = AgentListQuery { filter: Some("(".to_owned()), ..AgentListQuery::default() };
+    assert_refused(try_read(us, &list_agents().query(&invalid).in_region("eu")), Code::InvalidSelector, "eu: ");
 }
 
 fn check_events_are_merged_and_resumed(eu: &Cluster, us: &Cluster) {
