@@ -2,6 +2,7 @@
 
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_storage::history::event::{Event, EventKind, SpooledEvent};
+use ampora_time::WallTime;
 
 /// Kinds of events in their usual proportions.
 const KINDS: [EventKind; 10] = [
@@ -24,7 +25,7 @@ pub(crate) fn agent(number: u64) -> InstanceUid {
 }
 
 /// Returns the event with this number. Consecutive events cycle through the agents and the kinds.
-pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> SpooledEvent {
+pub(crate) fn event(seq: u64, agents: u64, at: WallTime) -> SpooledEvent {
     let number = seq % agents;
     let kind = KINDS[usize::try_from(seq / agents + number).unwrap_or_default() % KINDS.len()];
     let body = match kind {
@@ -43,6 +44,6 @@ pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> SpooledEvent {
     };
     SpooledEvent {
         seq,
-        event: Event { at_ms, agent: agent(number), fence: Fence(1), kind, body: body.into(), document: None },
+        event: Event { at, agent: agent(number), fence: Fence(1), kind, body: body.into(), document: None },
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ampora_storage::postgres::{Observer, Options, Postgres, ServerRole};
+use ampora_time::WallTime;
 use clap::Parser;
 use serde_json::json;
 
@@ -52,9 +53,9 @@ fn start() -> Instant {
 }
 
 #[expect(clippy::disallowed_methods, reason = "recent events get partitions of their own")]
-fn now_ms() -> anyhow::Result<u64> {
+fn now() -> anyhow::Result<WallTime> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    Ok(u64::try_from(now.as_millis())?)
+    Ok(WallTime::from_ms(u64::try_from(now.as_millis())?))
 }
 
 #[tokio::main]

@@ -8,9 +8,10 @@ use ampora_storage::history::query::Query;
 use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::read::{fleet_at, history};
+use ampora_time::WallTime;
 use serde_json::{Value, json};
 
-use crate::{Arguments, generator, now_ms, start};
+use crate::{Arguments, generator, now, start};
 
 /// Number of queries of each kind.
 const QUERIES: u64 = 500;
@@ -34,27 +35,27 @@ async fn time_page(
     arguments: &Arguments,
     number: u64,
     kinds: &[EventKind],
-    until_ms: Option<u64>,
+    until: Option<WallTime>,
 ) -> anyhow::Result<Duration> {
     let query = Query {
         agent: generator::agent(pseudorandom(number) % arguments.agents),
-        since_ms: None,
-        until_ms,
+        since: None,
+        until,
         kinds: kinds.to_vec(),
         below: None,
         limit: LIMIT,
     };
     let started = start();
     let items = history(connection, &query).await?;
-    anyhow::ensure!(until_ms.is_some() || !items.is_empty(), "the agent has no history");
+    anyhow::ensure!(until.is_some() || !items.is_empty(), "the agent has no history");
     Ok(started.elapsed())
 }
 
 /// Times queries for an agent's history (the newest events, events of one kind, and events before a past time) and for
 /// the fleet as it was at past times.
 pub(crate) async fn query_pages(connection: &mut PooledConnection, arguments: &Arguments) -> anyhow::Result<Value> {
-    let now_ms = now_ms()?;
-    let past = |number: u64| now_ms - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
+    let now = now()?;
+    let past = |number: u64| now - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
     for number in 0..QUERIES {
         times[0].push(time_page(connection, arguments, number, &[], None).await?);

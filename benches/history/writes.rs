@@ -12,13 +12,14 @@ use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
+use ampora_time::WallTime;
 use serde_json::{Value, json};
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::{Json, ToSql, Type};
 use tokio_postgres::{Client, NoTls};
 use uuid::Uuid;
 
-use crate::{Arguments, generator, now_ms, start};
+use crate::{Arguments, generator, now, start};
 
 /// Number of events in a batch, as in the export.
 const BATCH: u64 = 10_000;
@@ -48,8 +49,8 @@ fn stream(number: u128) -> Stream {
 
 /// Returns the events of one round, with timestamps just before the current time.
 fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<SpooledEvent>> {
-    let now_ms = now_ms()?;
-    let event = |n| generator::event(first + n, agents, now_ms - BATCH * BATCHES_PER_ROUND + n);
+    let now = now()?;
+    let event = |n| generator::event(first + n, agents, now - BATCH * BATCHES_PER_ROUND + n);
     Ok((1..=BATCH * BATCHES_PER_ROUND).map(event).collect())
 }
 
@@ -102,7 +103,7 @@ async fn copy(client: &Client, stream: Stream, events: &[SpooledEvent]) -> anyho
         let sink = client.copy_in(&sql).await?;
         let mut writer = pin!(BinaryCopyInWriter::new(sink, &TYPES));
         for (spooled, body) in chunk.iter().zip(&bodies) {
-            let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
+            let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at.as_ms());
             let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
             let row: [&(dyn ToSql + Sync); 8] = [&at, &stream, &seq, &1_i64, &spooled.event.agent, &kind, &1_i64, body];
             writer.as_mut().write(&row).await?;
@@ -120,7 +121,7 @@ async fn insert_one_by_one(client: &Client, stream: Stream, events: &[SpooledEve
     let statement = client.prepare(&sql).await?;
     let started = start();
     for spooled in events {
-        let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
+        let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at.as_ms());
         let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
         let body: Json<Value> = Json(serde_json::from_str(&spooled.event.body)?);
         let row: [&(dyn ToSql + Sync); 8] = [&at, &stream, &seq, &1_i64, &spooled.event.agent, &kind, &1_i64, &body];
@@ -175,15 +176,15 @@ pub(crate) async fn compare(
 /// Fills the table with the requested number of events, spread over the days, and writes the latest states.
 pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Result<Value> {
     let (count, agents) = (arguments.events, arguments.agents);
-    let now_ms = now_ms()?;
+    let now = now()?;
     let span_ms = arguments.days * DAY_MS;
     let started = start();
     let mut day = u64::MAX;
     let batches = count.div_ceil(BATCH);
     for batch in 0..batches {
-        let at = |n: u64| now_ms - span_ms + (batch * BATCH + n) * span_ms / (batches * BATCH);
-        if at(BATCH) / DAY_MS != day {
-            day = at(BATCH) / DAY_MS;
+        let at = |n: u64| now - span_ms + (batch * BATCH + n) * span_ms / (batches * BATCH);
+        if at(BATCH).as_ms() / DAY_MS != day {
+            day = at(BATCH).as_ms() / DAY_MS;
             create_partition(client, at(0)).await?;
             create_partition(client, at(BATCH)).await?;
         }
@@ -205,8 +206,8 @@ SELECT instance_uid, max(at), 1, 'health', jsonb_object_agg(kind, state) FROM (
     FROM agent_status_history ORDER BY instance_uid, kind, at DESC) AS newest
 GROUP BY instance_uid ON CONFLICT (instance_uid) DO UPDATE SET state = excluded.state";
 
-async fn create_partition(client: &Client, at_ms: u64) -> anyhow::Result<()> {
-    let day = ampora_storage::postgres::days::Day::of(at_ms);
+async fn create_partition(client: &Client, at: WallTime) -> anyhow::Result<()> {
+    let day = ampora_storage::postgres::days::Day::of(at);
     let (name, next) = (day.partition_name(), day.after(1));
     let sql = format!(
         "CREATE TABLE IF NOT EXISTS {name} PARTITION OF agent_status_history \

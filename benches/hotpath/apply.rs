@@ -9,6 +9,7 @@ use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
 use ampora_raft::proposal::{Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
 use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
+use ampora_time::{FleetTime, WallTime};
 
 /// Number of agents in the fleet.
 const AGENTS: u64 = 4_000;
@@ -90,8 +91,8 @@ impl Reports {
 
 fn entry(proposal: Proposal) -> Entry {
     Entry {
-        time_ms: 1,
-        wall_ms: 1,
+        fleet_time: FleetTime::from_ms(1),
+        wall_time: WallTime::from_ms(1),
         origin: Origin { actor: "node:1".into(), request_id: "".into(), idempotency: None },
         proposal,
     }
@@ -144,7 +145,7 @@ fn report(number: u64, position: u64) -> SessionOp {
                 precedes_offer: false,
                 status: if healthy { "StatusOK" } else { "StatusRecoverableError" }.into(),
                 last_error: "".into(),
-                since_ms: 1,
+                since: WallTime::from_ms(1),
                 body: None,
             }),
             ..AgentUpdate::default()

@@ -5,6 +5,7 @@ use ampora_proto::capabilities::agent;
 use ampora_proto::frame::{decode_websocket, encode_websocket};
 use ampora_proto::session::{ConnectionKey, MessageContext, Session, StoredState, Transport};
 use ampora_proto::wire;
+use ampora_time::BootTime;
 use bytes::Bytes;
 use prost::Message;
 
@@ -15,7 +16,7 @@ const AGENTS: u64 = 1_000;
 pub struct Heartbeats {
     sessions: Vec<Session>,
     frames: Vec<Bytes>,
-    now_ms: u64,
+    now: BootTime,
 }
 
 impl Heartbeats {
@@ -25,7 +26,7 @@ impl Heartbeats {
     /// Panics if a session does not respond as expected.
     pub fn new(count: u64) -> Self {
         let frames = (0..count).map(|n| frame(n % AGENTS, 1 + n / AGENTS, false));
-        let mut heartbeats = Self { sessions: Vec::new(), frames: frames.collect(), now_ms: 1_000_000 };
+        let mut heartbeats = Self { sessions: Vec::new(), frames: frames.collect(), now: BootTime::from_ms(1_000_000) };
         for n in 0..AGENTS {
             let mut session = Session::new(uid(n), &StoredState::default());
             session.set_owned(true);
@@ -53,9 +54,9 @@ impl Heartbeats {
 
     fn respond(&mut self, agent: u64, frame: &Bytes) -> Bytes {
         let incoming = decode_websocket(frame.clone()).expect("the frame should be valid");
-        self.now_ms += 1;
+        self.now += 1;
         let mut context = MessageContext {
-            now_ms: self.now_ms,
+            now: self.now,
             connection: ConnectionKey(agent),
             transport: Transport::WebSocket,
             new_uid: None,

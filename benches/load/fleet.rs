@@ -24,6 +24,7 @@ use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_storage::store::{Store, StoreOptions};
 use ampora_test_kit::memory_bytes;
 use ampora_test_kit::requests::{self, list_agents, list_rows, put_group, select_agents};
+use ampora_time::WallTime;
 use anyhow::Context;
 use clap::Args;
 use serde::de::IgnoredAny;
@@ -294,7 +295,7 @@ fn agent_record(n: u128) -> AgentRecord {
             precedes_offer: false,
             status: "StatusOK".into(),
             last_error: "".into(),
-            since_ms: 1,
+            since: WallTime::from_ms(1),
             body: Some(BodyHash([1; 32])),
         }),
         config: ConfigState {
@@ -309,8 +310,8 @@ fn agent_record(n: u128) -> AgentRecord {
         home: NodeId(1),
         session: None,
         released: None,
-        first_seen_ms: 1,
-        last_change_ms: 1,
+        first_seen: WallTime::from_ms(1),
+        last_change: WallTime::from_ms(1),
         custom_capabilities: Vec::new(),
     }
 }

@@ -188,7 +188,7 @@ impl DispatchResults {
 }
 
 fn ms_since_queued(delivery: &Delivery, end: Option<&str>) -> Option<i128> {
-    let at = |time: &str| parse_rfc3339(time).map(i128::from);
+    let at = |time: &str| parse_rfc3339(time).map(|at| i128::from(at.as_ms()));
     Some(at(end?)? - at(&delivery.queued_at)?)
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock, WallTime};
 
 /// The denominator of clock rates.
 const MILLION: u64 = 1_000_000;
@@ -29,10 +29,10 @@ pub struct Clocks {
 
 impl Clocks {
     /// Creates the clocks of a new machine.
-    pub fn new(wall_ms: u64) -> Self {
+    pub fn new(wall_time: WallTime) -> Self {
         Self {
             boot_us: AtomicU64::new(1_000_000),
-            wall_ms: AtomicU64::new(wall_ms),
+            wall_ms: AtomicU64::new(wall_time.as_ms()),
             monotonic_us: AtomicU64::new(1_000_000),
         }
     }
@@ -46,8 +46,8 @@ impl Clocks {
     }
 
     /// Sets the wall clock.
-    pub fn set_wall(&self, wall_ms: u64) {
-        self.wall_ms.store(wall_ms, Ordering::Relaxed);
+    pub fn set_wall(&self, wall_time: WallTime) {
+        self.wall_ms.store(wall_time.as_ms(), Ordering::Relaxed);
     }
 
     /// Resets the boot time, as after a restart of the machine.
@@ -58,16 +58,16 @@ impl Clocks {
 }
 
 impl Clock for Clocks {
-    fn boot_ms(&self) -> u64 {
+    fn boot_time(&self) -> BootTime {
         let us = if ampora_raft::mutants::is_active(ampora_raft::mutants::Mutant::MonotonicTime) {
             &self.monotonic_us
         } else {
             &self.boot_us
         };
-        us.load(Ordering::Relaxed) / 1000
+        BootTime::from_ms(us.load(Ordering::Relaxed) / 1000)
     }
 
-    fn wall_ms(&self) -> u64 {
-        self.wall_ms.load(Ordering::Relaxed)
+    fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(self.wall_ms.load(Ordering::Relaxed))
     }
 }

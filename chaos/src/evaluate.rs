@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_raft::consensus::{RowStore, View};
 use ampora_raft::ids::NodeId;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 
 use crate::handle::NodeHandle;
 use crate::invariants::Sizes;
@@ -44,7 +44,7 @@ impl World {
                 status.last_log_index,
                 status.committed_index,
                 status.applied_index,
-                handle.clocks().boot_ms(),
+                handle.clocks().boot_time().as_ms(),
             ),
         );
         let inbox = handle.with(|process| process.inbox.clone());

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ampora_raft::ids::NodeId;
 use ampora_storage::kv::CrashKv;
+use ampora_time::WallTime;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
@@ -61,10 +62,10 @@ struct Executor {
 
 impl Machine {
     /// Creates a machine that is switched off.
-    pub fn new(node: NodeId, rate: u64, wall_ms: u64) -> Self {
+    pub fn new(node: NodeId, rate: u64, wall_time: WallTime) -> Self {
         Self {
             node,
-            clocks: Arc::new(Clocks::new(wall_ms)),
+            clocks: Arc::new(Clocks::new(wall_time)),
             disk: CrashKv::default(),
             is_stalling: Arc::default(),
             power: PowerState::Off,
@@ -112,10 +113,10 @@ impl Machine {
     }
 
     /// Advances the clocks by `true_us` of true time and runs everything that is due.
-    pub fn step(&mut self, true_us: u64, wall_ms: u64) {
+    pub fn step(&mut self, true_us: u64, wall_time: WallTime) {
         let local_us = at_rate(true_us, self.rate);
         self.clocks.advance(local_us, self.power != PowerState::Suspended);
-        self.clocks.set_wall(wall_ms.saturating_add_signed(self.wall_offset_ms));
+        self.clocks.set_wall(wall_time.offset_by(self.wall_offset_ms));
         let Some(executor) = &mut self.runtime else {
             return;
         };

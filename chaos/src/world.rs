@@ -11,6 +11,7 @@ use std::time::Duration;
 use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::{BootstrapMode, MemberStep};
 use ampora_raft::ids::NodeId;
+use ampora_time::WallTime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -43,7 +44,7 @@ const RECOVERY_US: u64 = 155_000_000;
 const STEPS_PER_CHECK: u64 = 250;
 
 /// The wall time at the start of every run.
-const WALL_MS: u64 = 1_795_000_000_000;
+const WALL_TIME: WallTime = WallTime::from_ms(1_795_000_000_000);
 
 /// The state of a run.
 #[derive(Debug)]
@@ -80,7 +81,7 @@ impl World {
                 };
                 let rate_offset = if exceeds_bound { rate_offset * 4 } else { rate_offset };
                 let bound = if exceeds_bound { 4 } else { 1 } * DRIFT_BOUND_PPM;
-                Machine::new(NodeId(node), 1_000_000 - bound + rate_offset, WALL_MS)
+                Machine::new(NodeId(node), 1_000_000 - bound + rate_offset, WALL_TIME)
             })
             .collect();
         let handles =
@@ -102,7 +103,7 @@ impl World {
             handles,
             oracle,
             clients,
-            client_machine: Machine::new(NodeId(0), 1_000_000, WALL_MS),
+            client_machine: Machine::new(NodeId(0), 1_000_000, WALL_TIME),
             rng,
             starts: 0,
             bodies,
@@ -205,7 +206,7 @@ impl World {
 
     fn step(&mut self) {
         self.trace.advance(STEP_US);
-        let wall_ms = WALL_MS + self.trace.now_us() / 1000;
+        let wall_time = WALL_TIME + self.trace.now_us() / 1000;
         for packet in self.network.take_arrived() {
             let handle = self.handles.iter().find(|handle| handle.node == packet.to);
             let inbox = handle.and_then(|handle| handle.with(|process| process.inbox.clone()));
@@ -218,9 +219,9 @@ impl World {
             }
         }
         for machine in &mut self.machines {
-            machine.step(STEP_US, wall_ms);
+            machine.step(STEP_US, wall_time);
         }
-        self.client_machine.step(STEP_US, wall_ms);
+        self.client_machine.step(STEP_US, wall_time);
         let running = self.machines.iter().zip(self.handles.iter());
         let running = running.filter(|(machine, _)| machine.power == PowerState::On);
         self.oracle.check_lease_holders(running.map(|(_, handle)| handle));

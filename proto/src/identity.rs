@@ -54,6 +54,7 @@ mod holder;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ampora_time::{BootTime, WallTime};
 use uuid::Uuid;
 
 pub use self::holder::{Holder, OTHER_NODE, POLLS, Sender, Verdict};
@@ -73,8 +74,8 @@ pub const GRACE_MS: u64 = 1_000;
 pub const TAKEOVER_MS: u64 = 5_000;
 
 /// Builds a `UUIDv7` from a wall-clock time and random bytes (C-066).
-pub fn uuid_v7(wall_ms: u64, random: [u8; 10]) -> InstanceUid {
-    uuid::Builder::from_unix_timestamp_millis(wall_ms, &random).into_uuid()
+pub fn uuid_v7(wall_time: WallTime, random: [u8; 10]) -> InstanceUid {
+    uuid::Builder::from_unix_timestamp_millis(wall_time.as_ms(), &random).into_uuid()
 }
 
 /// Which messages an alias applies to.
@@ -92,7 +93,7 @@ pub enum Scope {
 #[derive(Clone, Copy, Debug)]
 struct Alias {
     new: InstanceUid,
-    used_at_ms: u64,
+    used_at: BootTime,
 }
 
 /// Maps old uids to the new ones that replaced them (C-068, C-070).
@@ -101,7 +102,7 @@ pub struct Aliases {
     limit: usize,
     by_old: BTreeMap<(Scope, Uuid), Alias>,
     /// The keys of `by_old`, ordered by the time of their last use.
-    by_use: BTreeSet<(u64, Scope, Uuid)>,
+    by_use: BTreeSet<(BootTime, Scope, Uuid)>,
 }
 
 impl Default for Aliases {
@@ -127,21 +128,21 @@ impl Aliases {
     }
 
     /// Returns the new uid for a message that uses `old` on `connection`.
-    pub fn resolve(&mut self, connection: ConnectionKey, old: InstanceUid, now_ms: u64) -> Option<InstanceUid> {
-        self.expire(now_ms);
+    pub fn resolve(&mut self, connection: ConnectionKey, old: InstanceUid, now: BootTime) -> Option<InstanceUid> {
+        self.expire(now);
         let scopes = [Scope::Connection(connection), Scope::Anywhere];
-        scopes.into_iter().find_map(|scope| self.renew(scope, old, now_ms))
+        scopes.into_iter().find_map(|scope| self.renew(scope, old, now))
     }
 
     /// Maps `old` to a new uid in all `scopes`, and returns the new uid.
     ///
     /// If one of the scopes already has an alias for `old`, its uid is reused. Otherwise the new uid is `fresh`.
-    pub fn issue(&mut self, scopes: &[Scope], old: InstanceUid, fresh: InstanceUid, now_ms: u64) -> InstanceUid {
-        self.expire(now_ms);
-        let existing = scopes.iter().find_map(|scope| self.renew(*scope, old, now_ms));
+    pub fn issue(&mut self, scopes: &[Scope], old: InstanceUid, fresh: InstanceUid, now: BootTime) -> InstanceUid {
+        self.expire(now);
+        let existing = scopes.iter().find_map(|scope| self.renew(*scope, old, now));
         let new = existing.unwrap_or(fresh);
         for scope in scopes {
-            self.insert(*scope, old, Alias { new, used_at_ms: now_ms });
+            self.insert(*scope, old, Alias { new, used_at: now });
         }
         new
     }
@@ -157,9 +158,9 @@ impl Aliases {
     }
 
     /// Returns the new uid of an alias, and postpones the expiry of the alias.
-    fn renew(&mut self, scope: Scope, old: Uuid, now_ms: u64) -> Option<InstanceUid> {
+    fn renew(&mut self, scope: Scope, old: Uuid, now: BootTime) -> Option<InstanceUid> {
         let new = self.by_old.get(&(scope, old))?.new;
-        self.insert(scope, old, Alias { new, used_at_ms: now_ms });
+        self.insert(scope, old, Alias { new, used_at: now });
         Some(new)
     }
 
@@ -170,20 +171,20 @@ impl Aliases {
         {
             self.by_old.remove(&(scope, old));
         }
-        self.by_use.insert((alias.used_at_ms, scope, old));
+        self.by_use.insert((alias.used_at, scope, old));
         self.by_old.insert((scope, old), alias);
     }
 
     fn remove(&mut self, scope: Scope, old: Uuid) {
         if let Some(alias) = self.by_old.remove(&(scope, old)) {
-            self.by_use.remove(&(alias.used_at_ms, scope, old));
+            self.by_use.remove(&(alias.used_at, scope, old));
         }
     }
 
     /// Removes expired aliases. Each is removed once, so the cost of the loop is amortized over the inserts.
-    fn expire(&mut self, now_ms: u64) {
-        while let Some((used_at_ms, scope, old)) = self.by_use.first().copied()
-            && now_ms >= used_at_ms.saturating_add(ALIAS_MS)
+    fn expire(&mut self, now: BootTime) {
+        while let Some((used_at, scope, old)) = self.by_use.first().copied()
+            && now >= used_at + ALIAS_MS
         {
             self.remove(scope, old);
         }

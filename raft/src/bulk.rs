@@ -5,6 +5,8 @@
 //! all agents, and opens when the agents of the previous one are healthy again or have run out of time. Disconnected
 //! agents do not count towards the batch size.
 
+use ampora_time::FleetTime;
+
 use crate::fleet::Fleet;
 use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
 use crate::ids::InstanceUid;
@@ -39,8 +41,8 @@ pub struct BulkStep {
     pub moves: Vec<DispatchMove>,
 }
 
-/// Returns the next step at fleet time `now_ms`; `None` while the action waits for agents.
-pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep> {
+/// Returns the next step at fleet time `now`; `None` while the action waits for agents.
+pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkStep> {
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();
     let stop_step = |after_ms, reason, unhealthy| {
@@ -62,7 +64,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
     }
     let mut unhealthy = Vec::new();
     if bulk.in_batches {
-        unhealthy = unhealthy_after_batch(fleet, dispatch, bulk, now_ms)?;
+        unhealthy = unhealthy_after_batch(fleet, dispatch, bulk, now)?;
         let limit = fleet.rollout_rules().quarantine_failures as usize;
         if unhealthy.len() >= limit.clamp(1, FAILURES_MAX) {
             return stop_step(SETTLE_MS, StopReason::Unhealthy, unhealthy);
@@ -117,18 +119,18 @@ fn split_into_entries(
 /// Returns the unhealthy agents of this batch and of earlier ones.
 ///
 /// Returns `None` while an agent of this batch waits for its restart or still has time to recover.
-fn unhealthy_after_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, now_ms: u64) -> Option<Vec<InstanceUid>> {
+fn unhealthy_after_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, now: FleetTime) -> Option<Vec<InstanceUid>> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
     let mut unhealthy = bulk.progress.unhealthy.clone();
     for delivery in fleet.deliveries(dispatch.id, None) {
         if delivery.state == DeliveryState::Queued && is_connected(fleet, delivery.agent) {
             return None;
         }
-        if let Some(sent_at_ms) = delivery.sent_at_ms
-            && sent_at_ms >= bulk.progress.opened_at_ms
+        if let Some(sent_at_fleet) = delivery.sent_at_fleet
+            && sent_at_fleet >= bulk.progress.opened_at
             && !has_recovered(fleet, delivery)
         {
-            if now_ms < sent_at_ms.saturating_add(timeout_ms) {
+            if now < sent_at_fleet + timeout_ms {
                 return None;
             }
             unhealthy.push(delivery.agent);

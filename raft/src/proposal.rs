@@ -10,6 +10,7 @@ mod wrapped;
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 pub(crate) use wrapped::deserialize_inner;
 
@@ -31,9 +32,9 @@ use crate::outcome::{Outcome, Output, Rejection};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Fleet time, stamped by the leader.
-    pub time_ms: u64,
+    pub fleet_time: FleetTime,
     /// The leader's wall clock, for display only.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// The author of the proposal, and the key that identifies a retry.
     pub origin: Origin,
     /// The proposal.

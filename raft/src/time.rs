@@ -1,66 +1,10 @@
 //! Assigns *fleet time*, the replicated monotonic time, to log entries, and measures how long a lease is valid.
 //!
-//! It also defines [`DeadlineTime`]. Clocks are arguments, so all functions are deterministic.
+//! Clocks are arguments, so all functions are deterministic.
 
-use std::ops::{Add, Sub};
-
-use serde::{Deserialize, Serialize};
+use ampora_time::{BootTime, FleetTime};
 
 use crate::mutants::{self, Mutant};
-
-/// The clocks of a node.
-pub trait Clock: Send + Sync + 'static {
-    /// Milliseconds of `CLOCK_BOOTTIME`. It never jumps and continues during suspend.
-    fn boot_ms(&self) -> u64;
-    /// Wall time in milliseconds since 1970, for display.
-    fn wall_ms(&self) -> u64;
-}
-
-/// An instant of *deadline time*: fleet time plus the periods without a leader. Tokens, sessions and dispatches expire
-/// by this clock. [`crate::fleet::Fleet::deadline_time`] converts fleet time to it.
-///
-/// It is encoded like a `u64`. Durations are milliseconds, and all arithmetic saturates.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct DeadlineTime(u64);
-
-impl DeadlineTime {
-    /// Returns the instant `ms` milliseconds after the start of the clock.
-    pub const fn from_ms(ms: u64) -> Self {
-        Self(ms)
-    }
-
-    /// The milliseconds since the start of the clock, for formats that store a number.
-    pub const fn as_ms(self) -> u64 {
-        self.0
-    }
-
-    /// Returns the milliseconds from `earlier` to this instant; 0 if `earlier` is later.
-    pub const fn ms_since(self, earlier: Self) -> u64 {
-        self.0.saturating_sub(earlier.0)
-    }
-
-    /// Returns the wall time of this instant, given readings of both clocks at the same moment.
-    pub const fn to_wall_ms(self, now: Self, now_wall_ms: u64) -> u64 {
-        now_wall_ms.saturating_add(self.0).saturating_sub(now.0)
-    }
-}
-
-impl Add<u64> for DeadlineTime {
-    type Output = Self;
-
-    fn add(self, duration_ms: u64) -> Self {
-        Self(self.0.saturating_add(duration_ms))
-    }
-}
-
-impl Sub<u64> for DeadlineTime {
-    type Output = Self;
-
-    fn sub(self, duration_ms: u64) -> Self {
-        Self(self.0.saturating_sub(duration_ms))
-    }
-}
 
 /// The maximum increase of fleet time between two entries. If a leader stalls for longer, fleet time does not catch up.
 pub const STEP_MAX_MS: u64 = 2_000;
@@ -72,28 +16,28 @@ pub const STEP_MAX_MS: u64 = 2_000;
 /// than real time until it had caught up, and leases would end early.
 #[derive(Clone, Debug)]
 pub struct Stamper {
-    base_ms: u64,
-    base_boot_ms: u64,
-    last_ms: u64,
+    base: FleetTime,
+    base_boot_time: BootTime,
+    last: FleetTime,
 }
 
 impl Stamper {
-    /// Continues from the last applied fleet time. `boot_ms` must be read after the last entry was applied.
-    pub fn new(fleet_ms: u64, boot_ms: u64) -> Self {
-        Self { base_ms: fleet_ms, base_boot_ms: boot_ms, last_ms: fleet_ms }
+    /// Continues from the last applied fleet time. `boot_time` must be read after the last entry was applied.
+    pub fn new(fleet_time: FleetTime, boot_time: BootTime) -> Self {
+        Self { base: fleet_time, base_boot_time: boot_time, last: fleet_time }
     }
 
-    /// Returns the time of an entry proposed at `boot_ms`. Times never decrease.
-    pub fn stamp(&mut self, boot_ms: u64) -> u64 {
-        let elapsed_ms = boot_ms.saturating_sub(self.base_boot_ms);
-        let mut stamp = self.base_ms.saturating_add(elapsed_ms).max(self.last_ms);
-        let stamp_max = self.last_ms.saturating_add(STEP_MAX_MS);
+    /// Returns the time of an entry proposed at `boot_time`. Times never decrease.
+    pub fn stamp(&mut self, boot_time: BootTime) -> FleetTime {
+        let elapsed_ms = boot_time.ms_since(self.base_boot_time);
+        let mut stamp = (self.base + elapsed_ms).max(self.last);
+        let stamp_max = self.last + STEP_MAX_MS;
         if stamp > stamp_max {
             stamp = stamp_max;
-            self.base_ms = stamp;
-            self.base_boot_ms = boot_ms;
+            self.base = stamp;
+            self.base_boot_time = boot_time;
         }
-        self.last_ms = stamp;
+        self.last = stamp;
         stamp
     }
 }
@@ -104,7 +48,7 @@ pub const LEASE_MARGIN_PERCENT: u64 = 10;
 
 /// The boot time just before a renewal was sent. The lease is counted from this time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RenewalStart(u64);
+pub struct RenewalStart(BootTime);
 
 /// Measures how long the holder of a lease may act, using only its own `CLOCK_BOOTTIME`.
 ///
@@ -113,13 +57,13 @@ pub struct RenewalStart(u64);
 /// fails or its response is lost. Each epoch of a node needs its own clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseClock {
-    valid_until_ms: u64,
+    valid_until: BootTime,
 }
 
 impl LeaseClock {
-    /// Returns the start time of a renewal. Read `boot_ms` immediately before the request is sent.
-    pub fn start_renewal(&self, boot_ms: u64) -> RenewalStart {
-        RenewalStart(boot_ms)
+    /// Returns the start time of a renewal. Read `boot_time` immediately before the request is sent.
+    pub fn start_renewal(&self, boot_time: BootTime) -> RenewalStart {
+        RenewalStart(boot_time)
     }
 
     /// Extends the lease after a renewal was granted. Responses may arrive in any order.
@@ -129,24 +73,24 @@ impl LeaseClock {
     pub fn extend(&mut self, start: RenewalStart, ttl_ms: u64) {
         let percent = if mutants::is_active(Mutant::FullTtl) { 0 } else { LEASE_MARGIN_PERCENT };
         let margin = ttl_ms.saturating_mul(percent).div_ceil(100);
-        let until = start.0.saturating_add(ttl_ms.saturating_sub(margin));
-        self.valid_until_ms = self.valid_until_ms.max(until);
+        let until = start.0 + ttl_ms.saturating_sub(margin);
+        self.valid_until = self.valid_until.max(until);
     }
 
     /// Ends the lease because the epoch is over. Outstanding renewals cannot extend it, as the next epoch has its own
     /// clock.
     pub fn invalidate(&mut self) {
-        self.valid_until_ms = 0;
+        self.valid_until = BootTime::ZERO;
     }
 
     /// Boot time at which the lease ends; 0 before the first grant.
-    pub fn valid_until_ms(&self) -> u64 {
-        self.valid_until_ms
+    pub fn valid_until(&self) -> BootTime {
+        self.valid_until
     }
 
-    /// Returns `true` if the lease is valid at `boot_ms`.
-    pub fn is_valid(&self, boot_ms: u64) -> bool {
-        boot_ms < self.valid_until_ms
+    /// Returns `true` if the lease is valid at `boot_time`.
+    pub fn is_valid(&self, boot_time: BootTime) -> bool {
+        boot_time < self.valid_until
     }
 }
 
@@ -155,38 +99,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arithmetic_on_deadline_time_saturates() {
-        let (early, late) = (DeadlineTime::from_ms(5), DeadlineTime::from_ms(8));
-        assert_eq!((early + u64::MAX).as_ms(), u64::MAX);
-        assert_eq!((early - 6).as_ms(), 0);
-        assert_eq!((late.ms_since(early), early.ms_since(late)), (3, 0));
-        assert_eq!((late.to_wall_ms(early, 100), early.to_wall_ms(late, 100)), (103, 97));
-    }
-
-    #[test]
     fn a_lease_is_counted_from_the_start_of_its_renewal() {
         let mut clock = LeaseClock::default();
-        assert!(!clock.is_valid(0), "nothing was granted");
-        let start = clock.start_renewal(1_000);
+        assert!(!clock.is_valid(BootTime::ZERO), "nothing was granted");
+        let start = clock.start_renewal(BootTime::from_ms(1_000));
         clock.extend(start, 10_000);
         // The renewal was sent at 1 000 ms. The lease lasts 10 000 ms from then, minus the margin of 10 %.
-        assert_eq!(clock.valid_until_ms(), 10_000);
-        assert!(clock.is_valid(9_999) && !clock.is_valid(10_000));
-        let (earlier, later) = (clock.start_renewal(2_000), clock.start_renewal(3_000));
+        assert_eq!(clock.valid_until(), BootTime::from_ms(10_000));
+        assert!(clock.is_valid(BootTime::from_ms(9_999)) && !clock.is_valid(BootTime::from_ms(10_000)));
+        let (earlier, later) =
+            (clock.start_renewal(BootTime::from_ms(2_000)), clock.start_renewal(BootTime::from_ms(3_000)));
         clock.extend(later, 10_000);
         clock.extend(earlier, 10_000);
-        assert_eq!(clock.valid_until_ms(), 12_000, "the order of responses does not matter");
+        assert_eq!(clock.valid_until(), BootTime::from_ms(12_000), "the order of responses does not matter");
         clock.invalidate();
-        assert!(!clock.is_valid(3_001));
+        assert!(!clock.is_valid(BootTime::from_ms(3_001)));
     }
 
     #[test]
     fn the_margin_is_rounded_up() {
         let mut clock = LeaseClock::default();
-        clock.extend(clock.start_renewal(0), 19);
+        clock.extend(clock.start_renewal(BootTime::ZERO), 19);
         // 10 % of 19 ms is rounded up to a margin of 2 ms.
-        assert_eq!(clock.valid_until_ms(), 17);
-        clock.extend(clock.start_renewal(5), 1);
-        assert_eq!(clock.valid_until_ms(), 17, "a renewal never shortens the lease");
+        assert_eq!(clock.valid_until(), BootTime::from_ms(17));
+        clock.extend(clock.start_renewal(BootTime::from_ms(5)), 1);
+        assert_eq!(clock.valid_until(), BootTime::from_ms(17), "a renewal never shortens the lease");
     }
 }

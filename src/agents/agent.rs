@@ -10,6 +10,7 @@ pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{Description, Transport};
+use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::full_states::ReservedKib;
@@ -42,7 +43,7 @@ pub struct ConnectionState {
     /// Whether the registry has dropped this state. A connection must then look the agent up again.
     pub is_removed: bool,
     /// The hash of the last offer and the boot time at which it was sent, until the agent reports it as applied.
-    pub offered: Option<Box<([u8; 32], u64)>>,
+    pub offered: Option<Box<([u8; 32], BootTime)>>,
     /// The ID of the agent's latest enrollment token.
     pub token: Option<Arc<str>>,
     /// The agent's latest address.
@@ -56,11 +57,11 @@ pub struct ConnectionState {
     /// The latest conflict over a uid. Boxed because it is rare.
     pub conflict: Option<Box<UidConflict>>,
     /// Boot time from which the agent's silence is measured. A pong updates it only if no heartbeats are expected.
-    pub last_seen_ms: u64,
+    pub last_seen: BootTime,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
-    pub alive_ms: u64,
+    pub alive_at: BootTime,
     /// Wall time of the last message, for display.
-    pub seen_wall_ms: u64,
+    pub seen_at: WallTime,
     /// The connection on which the last message arrived.
     pub last_connection: ConnectionKey,
     /// The intervals between recent messages.
@@ -79,7 +80,7 @@ pub struct ConnectionState {
 #[derive(Debug, Default)]
 pub struct UidConflict {
     /// Boot time at which another live agent was found to use this uid.
-    pub shared_ms: Option<u64>,
+    pub shared_at: Option<BootTime>,
     /// The duplicate uid that the agent had before it was assigned a new one. It is kept until the conflict is logged.
     pub former_uid: Option<InstanceUid>,
 }
@@ -110,9 +111,9 @@ impl Agent {
                 record_is_foreign: false,
                 transport,
                 conflict: None,
-                last_seen_ms: 0,
-                alive_ms: 0,
-                seen_wall_ms: 0,
+                last_seen: BootTime::ZERO,
+                alive_at: BootTime::ZERO,
+                seen_at: WallTime::ZERO,
                 last_connection: POLLS,
                 intervals: Intervals::default(),
                 expects_heartbeats: false,
@@ -168,11 +169,11 @@ impl Agent {
     }
 
     /// Takes the next server-initiated message for the socket `connection`.
-    pub fn next_unsolicited(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
+    pub fn next_unsolicited(&self, connection: ConnectionKey, now: BootTime) -> Option<Outgoing> {
         let mut state = self.state.lock();
         let uses_connection = state.ownership.uses(connection);
         let is_owned = state.ownership.is_owned();
         state.session.set_owned(is_owned);
-        uses_connection.then(|| state.session.next_unsolicited(now_ms)).flatten()
+        uses_connection.then(|| state.session.next_unsolicited(now)).flatten()
     }
 }

@@ -263,6 +263,9 @@ fn count_dropped(reason: &'static str) {
 
 #[cfg(test)]
 mod tests {
+
+    use ampora_time::BootTime;
+
     use super::*;
 
     fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
@@ -297,7 +300,7 @@ mod tests {
     #[tokio::test]
     async fn disk_usage_of_an_agent_with_changing_reports_is_bounded() {
         let (dir, bodies) = start(Some(1));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
         let report = |n: u32| {
             let mut body = vec![0; 1024 * 1024];
             body[..4].copy_from_slice(&n.to_be_bytes());
@@ -309,7 +312,7 @@ mod tests {
         let newest = accepted.last().unwrap();
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).unwrap().is_some());
-        let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
+        let other = BodyReporter::new(InstanceUid::from_u128(2), None, BootTime::ZERO);
         let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
         assert!(other.is_some(), "the limit should not affect other agents");
     }
@@ -319,7 +322,7 @@ mod tests {
         for is_new_agent_first in [false, true] {
             let (dir, bodies) = start(Some(1));
             let report = |agent: u128, number: u8| {
-                let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, 0);
+                let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, BootTime::ZERO);
                 reporter.is_new_agent = agent == 2;
                 put(&bodies, &reporter, BodyKind::Effective, vec![number; 20_000].into())
             };
@@ -337,7 +340,7 @@ mod tests {
         let free = Disk::new(&std::env::temp_dir(), None).state();
         let free = free.unwrap().free_bytes;
         let (dir, bodies) = start(Some(free / 2));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
         let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
         wait_for_files(&dir, &bodies, 0).await;
         let hash = hash.unwrap();

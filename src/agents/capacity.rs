@@ -13,6 +13,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::Retention;
 use ampora_raft::records::ReleaseReason;
+use ampora_time::{BootTime, FleetTime};
 
 use super::server::AgentServer;
 
@@ -52,16 +53,16 @@ pub struct Capacity {
 #[derive(Debug, Default)]
 struct EvictionCandidates {
     /// The agents that have been disconnected longest, ordered by the fleet time at which they disconnected.
-    oldest: BTreeSet<(u64, InstanceUid)>,
-    next_pass_ms: u64,
+    oldest: BTreeSet<(FleetTime, InstanceUid)>,
+    next_pass_at: BootTime,
 }
 
 /// Evicts one disconnected agent. If `token` is set, only its agents qualify. Returns `false` if none can be removed.
 pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
     for _ in 0..EVICTION_ATTEMPTS {
         let Some(uid) = next_candidate(server, token).await else {
-            let until_ms = server.clock.boot_ms().saturating_add(DEGRADED_AFTER_REFUSAL_MS);
-            server.capacity.full_until_ms.store(until_ms, Ordering::Relaxed);
+            let until = server.clock.boot_time() + DEGRADED_AFTER_REFUSAL_MS;
+            server.capacity.full_until_ms.store(until.as_ms(), Ordering::Relaxed);
             return false;
         };
         let forget = Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 };
@@ -84,33 +85,33 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     let fleet = &view.fleet;
     by_token.retain(|token, _| token.as_ref().is_none_or(|id| fleet.enrollment_token(id).is_some()));
     let candidates = by_token.entry(token.cloned()).or_default();
-    while let Some((since_ms, uid)) = candidates.oldest.pop_first() {
-        if evictable_since_ms(fleet, uid, token) == Some(since_ms) {
+    while let Some((since, uid)) = candidates.oldest.pop_first() {
+        if evictable_since(fleet, uid, token) == Some(since) {
             return Some(uid);
         }
     }
-    let began_ms = server.clock.boot_ms();
-    if began_ms < candidates.next_pass_ms {
+    let began_at = server.clock.boot_time();
+    if began_at < candidates.next_pass_at {
         return None;
     }
     for (examined, record) in fleet.agent_records(None).enumerate() {
         if record.session.is_none()
-            && let Some(since_ms) = evictable_since_ms(fleet, record.uid, token)
+            && let Some(since) = evictable_since(fleet, record.uid, token)
         {
-            candidates.oldest.insert((since_ms, record.uid));
+            candidates.oldest.insert((since, record.uid));
         }
         if candidates.oldest.len() > CANDIDATES_MAX {
             candidates.oldest.pop_last();
         }
         if examined % RECORDS_PER_YIELD == RECORDS_PER_YIELD - 1 {
             tokio::task::yield_now().await;
-            let now_ms = server.clock.boot_ms();
-            candidates.next_pass_ms = now_ms + now_ms.saturating_sub(began_ms) * PAUSE_FACTOR;
+            let now = server.clock.boot_time();
+            candidates.next_pass_at = now + now.ms_since(began_at) * PAUSE_FACTOR;
         }
     }
     // The fleet may have more candidates than the cache holds, so the next pass needs no pause.
     if candidates.oldest.len() == CANDIDATES_MAX {
-        candidates.next_pass_ms = 0;
+        candidates.next_pass_at = BootTime::ZERO;
     }
     candidates.oldest.pop_first().map(|(_, uid)| uid)
 }
@@ -120,22 +121,22 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
 ///
 /// The agents of a failed node are not evicted until retention marks them as disconnected, because they are likely to
 /// reconnect.
-fn evictable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
+fn evictable_since(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<FleetTime> {
     let record = fleet.agent_record(uid)?;
     let released = record.released()?;
-    let away_ms = fleet.meta().time_ms.saturating_sub(released.at_ms);
+    let away_ms = fleet.meta().fleet_time.ms_since(released.at);
     if released.reason == ReleaseReason::Drained && away_ms < DRAIN_GRACE_MS {
         return None;
     }
     let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
     let token_labels = fleet.token_labels(uid);
     let has_only_token_labels = record.server_labels.iter().all(|label| token_labels.contains(label));
-    (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
+    (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at)
 }
 
 /// Returns `true` if this node recently refused a new agent because no agent could be evicted.
 pub fn is_full(server: &AgentServer) -> bool {
-    server.clock.boot_ms() < server.capacity.full_until_ms.load(Ordering::Relaxed)
+    server.clock.boot_time() < BootTime::from_ms(server.capacity.full_until_ms.load(Ordering::Relaxed))
 }
 
 /// Returns a warning if the number of agents has reached 90 % of `agents.max`.
@@ -146,9 +147,9 @@ pub fn nearly_full_warning(server: &AgentServer) -> Option<String> {
 
 /// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
 pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let reschedule_if_due = |next_ms: &AtomicU64| {
-        let postpone = |next_ms| (now_ms >= next_ms).then_some(now_ms + WARNING_INTERVAL_MS);
+        let postpone = |next_ms| (now >= BootTime::from_ms(next_ms)).then_some((now + WARNING_INTERVAL_MS).as_ms());
         next_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
     };
     if let Some(text) = nearly_full_warning(server)

@@ -144,9 +144,9 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
                 count_claim("granted");
                 capacity::warn_if_nearly_full(server, uid);
                 if let Some(owner) = owner {
-                    let now_ms = server.clock.boot_ms();
-                    server.takeovers.record(uid, owner.node, now_ms);
-                    agent.with(|state| state.holder.record_remote_takeover(now_ms));
+                    let now = server.clock.boot_time();
+                    server.takeovers.record(uid, owner.node, now);
+                    agent.with(|state| state.holder.record_remote_takeover(now));
                 }
                 let reported = claim.first_report.is_some();
                 let grant = Grant { fence, created, reported };
@@ -178,8 +178,8 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
 /// Waits until the session may be taken from a live owner. Returns whether the agent is still
 /// connected.
 async fn wait_for_takeover(server: &AgentServer, agent: &Agent) -> bool {
-    let now_ms = server.clock.boot_ms();
-    let wait_ms = server.takeovers.wait_ms(agent.uid, now_ms);
+    let now = server.clock.boot_time();
+    let wait_ms = server.takeovers.wait_ms(agent.uid, now);
     if wait_ms > 0 {
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
     }
@@ -189,16 +189,16 @@ async fn wait_for_takeover(server: &AgentServer, agent: &Agent) -> bool {
 /// Pings the agent's socket after a claim conflict and returns whether it answers. Returns
 /// `false` for a polling agent, whose next poll claims again.
 async fn answers_ping(server: &AgentServer, agent: &Agent) -> bool {
-    let pinged_ms = server.clock.boot_ms();
+    let pinged_at = server.clock.boot_time();
     if !agent.lock().ping() {
         return false;
     }
-    while server.clock.boot_ms() < pinged_ms + PONG_TIMEOUT_MS {
-        let (connected, alive_ms) = agent.with(|state| (state.ownership.is_connected(), state.alive_ms));
+    while server.clock.boot_time() < pinged_at + PONG_TIMEOUT_MS {
+        let (connected, alive_at) = agent.with(|state| (state.ownership.is_connected(), state.alive_at));
         if !connected {
             return false;
         }
-        if alive_ms > pinged_ms {
+        if alive_at > pinged_at {
             return true;
         }
         tokio::time::sleep(PONG_CHECK_INTERVAL).await;
@@ -225,8 +225,8 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
 /// Returns the kind of takeover by which another node acquired the agent, or `None` if no other node owns it.
 fn classify_takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> Option<Takeover> {
     let owner = server.owned_elsewhere(uid)?.node;
-    let now_ms = server.clock.boot_ms();
-    if server.takeovers.was_taken_from(uid, owner, now_ms) && !state.holder.has_reclaimed() {
+    let now = server.clock.boot_time();
+    if server.takeovers.was_taken_from(uid, owner, now) && !state.holder.has_reclaimed() {
         Some(Takeover::TakenBack)
     } else {
         Some(Takeover::Moved)

@@ -67,16 +67,16 @@ impl AgentHandler for AgentEndpoint {
             return Ok(Some(token));
         }
         count_rejected(RejectReason::Auth);
-        let now_ms = self.server.clock.boot_ms();
-        match self.server.attempts.record_failure(client, now_ms) {
+        let now = self.server.clock.boot_time();
+        match self.server.attempts.record_failure(client, now) {
             Ok(()) => Err(AuthFailure::Unknown),
             Err(too_many) => Err(AuthFailure::TooMany(too_many.retry_after_seconds)),
         }
     }
 
     fn is_suspect(&self, client: IpAddr) -> bool {
-        let now_ms = self.server.clock.boot_ms();
-        self.server.attempts.is_suspect(client, now_ms)
+        let now = self.server.clock.boot_time();
+        self.server.attempts.is_suspect(client, now)
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
@@ -204,12 +204,12 @@ impl AgentSocket {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
             return Some(Push::Message(frame::encode_websocket(&request.message, None)));
         }
-        let now_ms = self.server.clock.boot_ms();
-        if !self.server.liveness.may_act(now_ms) && !mutants::is_active(Mutant::ActsPastLease) {
+        let now = self.server.clock.boot_time();
+        if !self.server.liveness.may_act(now) && !mutants::is_active(Mutant::ActsPastLease) {
             // All sockets are woken when the lease is renewed.
             return None;
         }
-        let outgoing = agent.next_unsolicited(self.source.connection(), now_ms)?;
+        let outgoing = agent.next_unsolicited(self.source.connection(), now)?;
         // More pushes may be queued.
         self.wake.wake_for(uid);
         let transport = self.source.transport();

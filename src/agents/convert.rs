@@ -14,6 +14,7 @@ use ampora_raft::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate,
 };
 use ampora_storage::bodies::Bodies;
+use ampora_time::WallTime;
 use ampora_view::redact;
 use bytes::Bytes;
 use prost::Message;
@@ -97,20 +98,20 @@ impl Body {
 /// Converts a report into an update and stores its bodies.
 ///
 /// The description, health and effective configuration are taken from `parts`. If the agent's health has changed,
-/// `wall_ms` is recorded as the time of the change.
+/// `wall_time` is recorded as the time of the change.
 pub fn to_update(
     reporter: &BodyReporter,
     report: &Report,
     parts: &mut LargeParts,
     bodies: &ReportedBodies,
-    wall_ms: u64,
+    wall_time: WallTime,
 ) -> AgentUpdate {
     let put = |kind, body: &mut Body| {
         body.is_stored = body.is_stored || bodies.put(reporter, kind, body.hash, &body.bytes);
         body.is_stored.then_some(body.hash)
     };
     let health = parts.health.as_mut().map(|(summary, body)| Health {
-        since_ms: wall_ms,
+        since: wall_time,
         body: put(BodyKind::Health, body),
         ..summary.clone()
     });
@@ -174,7 +175,7 @@ fn health(tree: &wire::ComponentHealth) -> Health {
         precedes_offer: false,
         status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
         last_error: clip_error(&tree.last_error),
-        since_ms: 0,
+        since: WallTime::ZERO,
         body: None,
     }
 }
@@ -239,6 +240,9 @@ fn clip_hash(hash: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+
+    use ampora_time::BootTime;
+
     use super::*;
 
     #[test]
@@ -298,10 +302,10 @@ mod tests {
         let files = ampora_storage::bodies::Bodies::open(dir.path()).unwrap();
         let bodies = ReportedBodies::start(files).unwrap();
         let uid = InstanceUid::from_u128(1);
-        let reporter = BodyReporter::new(uid, None, 0);
+        let reporter = BodyReporter::new(uid, None, BootTime::ZERO);
         let report = oversized_report();
         let mut parts = LargeParts::of_report(uid, &report);
-        let update = to_update(&reporter, &report, &mut parts, &bodies, u64::MAX);
+        let update = to_update(&reporter, &report, &mut parts, &bodies, WallTime::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
         let config = update.config.unwrap();
@@ -325,8 +329,8 @@ mod tests {
             home: ampora_raft::ids::NodeId(u64::MAX),
             session: None,
             released: None,
-            first_seen_ms: u64::MAX,
-            last_change_ms: u64::MAX,
+            first_seen: WallTime::MAX,
+            last_change: WallTime::MAX,
             custom_capabilities: update.custom_capabilities.unwrap(),
         };
         let bytes = record_bytes(&record);

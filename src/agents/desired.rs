@@ -86,11 +86,11 @@ pub fn first_report(
         available_components: message.available_components.clone(),
         ..Report::default()
     };
-    let (mut reporter, wall_ms) = (server.body_reporter(uid), server.clock.wall_ms());
+    let (mut reporter, wall_time) = (server.body_reporter(uid), server.clock.wall_time());
     // The fleet may lack the agent for many messages, because it is full or has no quorum. These must be rate limited.
     let has_room = view.fleet.agent_records_len() < server.proposer.agents_max as usize;
     reporter.is_new_agent = has_room && agent.with(|state| state.session.last_sequence().is_none());
     let parts = parts.insert(LargeParts::of_message(uid, message));
-    let update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_ms);
+    let update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_time);
     Some(Box::new(update))
 }

@@ -14,7 +14,7 @@ use ampora_raft::fleet::{EnrollmentCheck, EnrollmentLimits};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_raft::records::{ReleaseReason, Transport};
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
@@ -98,8 +98,8 @@ fn enrollment_status(
 
 /// Returns the current *deadline time*, the replicated time against which token expiry is checked.
 pub(crate) fn deadline_time(server: &AgentServer) -> DeadlineTime {
-    let fleet_ms = server.consensus.fleet_time_ms();
-    server.consensus.view().fleet.deadline_time(fleet_ms)
+    let fleet_time = server.consensus.fleet_time();
+    server.consensus.view().fleet.deadline_time(fleet_time)
 }
 
 /// Enrolls the agent if necessary, waiting briefly for the commit.

@@ -17,6 +17,7 @@ use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::EnrollmentRefusal;
 use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_time::BootTime;
 use parking_lot::MutexGuard;
 use prost::Message as _;
 
@@ -126,8 +127,8 @@ fn serve(
         if state.is_removed {
             continue;
         }
-        let now_ms = server.clock.boot_ms();
-        match identity::route(server, source, &mut state, &arrival, now_ms) {
+        let now = server.clock.boot_time();
+        match identity::route(server, source, &mut state, &arrival, now) {
             MessageRoute::Serve => {}
             MessageRoute::Bystander => {
                 return Reply::without_session(source, &acknowledgement(sent_uid));
@@ -140,9 +141,9 @@ fn serve(
         let guard = agent.message_lock.try_lock().ok();
         // A poll that overlaps another one must not be used to measure the agent's message interval.
         let sequence = guard.is_some().then_some(arrival.incoming.message.sequence_num);
-        last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
+        last_seen::record(server, uid, &mut state, source, kind, sequence, now);
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
-            return process(server, source, &agent, state, arrival, now_ms);
+            return process(server, source, &agent, state, arrival, now);
         }
         let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
         return Reply::Pending(Box::pin(async move {
@@ -159,7 +160,7 @@ fn serve(
                 }
                 return (refusal, Attachment::Unchanged);
             }
-            let reply = process(&server, &source, &agent, agent.lock(), arrival, server.clock.boot_ms());
+            let reply = process(&server, &source, &agent, agent.lock(), arrival, server.clock.boot_time());
             reply.resolve().await
         }));
     }
@@ -220,7 +221,7 @@ fn process(
     agent: &Arc<Agent>,
     mut state: MutexGuard<'_, ConnectionState>,
     mut arrival: Arrival,
-    mut now_ms: u64,
+    mut now: BootTime,
 ) -> Reply {
     let (uid, message) = (agent.uid, &arrival.incoming.message);
     let mut parts = arrival.parts.take();
@@ -229,9 +230,9 @@ fn process(
             let parts = parts.get_or_insert_with(|| LargeParts::of_message(uid, message));
             desired::apply_description(server, agent, parts);
         });
-        now_ms = server.clock.boot_ms();
+        now = server.clock.boot_time();
     }
-    let mut outcome = run_session(server, source, &mut state, arrival, now_ms);
+    let mut outcome = run_session(server, source, &mut state, arrival, now);
     if let Some(report) = &mut outcome.report {
         record_apply_duration(server, uid, &mut state, report);
         shared_uid::append_conflict_hint(server, &state, report);
@@ -269,11 +270,11 @@ fn process(
 /// Stores the bodies of a report, and queues it for history and for the log. `parts` are converted now if necessary.
 fn record_report(server: &AgentServer, agent: &Agent, report: &Report, parts: Option<Box<LargeParts>>) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
-    let (reporter, wall_ms) = (server.body_reporter(agent.uid), server.clock.wall_ms());
-    let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_ms);
+    let (reporter, wall_time) = (server.body_reporter(agent.uid), server.clock.wall_time());
+    let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
     recorder::record_report(server, agent, report, &update, &parts);
-    let (consensus, now_ms) = (&server.consensus, server.clock.boot_ms());
-    server.batches.report(agent.uid, update, consensus, now_ms);
+    let (consensus, now) = (&server.consensus, server.clock.boot_time());
+    server.batches.report(agent.uid, update, consensus, now);
 }
 
 /// Lets the session handle the message, and schedules the session's next timeout.
@@ -282,17 +283,17 @@ fn run_session(
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: Arrival,
-    now_ms: u64,
+    now: BootTime,
 ) -> MessageOutcome {
     let (uid, incoming) = (arrival.uid(), arrival.incoming);
     if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
         let bytes = incoming.message.encoded_len();
-        server.full_states.settle(reserved, bytes, now_ms);
+        server.full_states.settle(reserved, bytes, now);
     }
     let mut reservation = None;
     let mut full_state_allowed = || {
-        reservation = server.full_states.reserve(now_ms);
+        reservation = server.full_states.reserve(now);
         if reservation.is_none() {
             server.deferred_full_states.lock().insert(uid);
         }
@@ -304,7 +305,7 @@ fn run_session(
         record.is_some_and(|record| record.components.is_some() && record.components_hash.as_deref() == Some(hash))
     };
     let mut context = MessageContext {
-        now_ms,
+        now,
         connection: source.connection(),
         transport: match state.transport {
             Transport::WebSocket => session::Transport::WebSocket,
@@ -314,7 +315,7 @@ fn run_session(
         full_state_allowed: &mut full_state_allowed,
         components_known: &components_known,
     };
-    let may_act = state.ownership.is_owned() && server.liveness.may_act(now_ms);
+    let may_act = state.ownership.is_owned() && server.liveness.may_act(now);
     state.session.set_owned(may_act);
     let outcome = state.session.handle_message(incoming, &mut context);
     if let Some(reservation) = reservation {
@@ -332,11 +333,11 @@ fn record_apply_duration(server: &AgentServer, uid: InstanceUid, state: &mut Con
     if status.status() != wire::RemoteConfigStatuses::Applied {
         return;
     }
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let hash = &status.last_remote_config_hash[..];
     if let Some(offered) = state.offered.take_if(|offered| offered.0 == hash) {
-        let (_, written_ms) = *offered;
-        let seconds = Duration::from_millis(now_ms.saturating_sub(written_ms)).as_secs_f64();
+        let (_, written_at) = *offered;
+        let seconds = Duration::from_millis(now.ms_since(written_at)).as_secs_f64();
         let view = server.consensus.view();
         let agent_type = view.fleet.agent(uid).map(|record| server.agent_types.label(&record.description.agent_type));
         let agent_type = agent_type.unwrap_or_default();

@@ -102,7 +102,7 @@ pub(super) async fn try_forward(
     let (outcome, result) = match send_to_owner(server, owner.node, peer, body).await {
         Some(bytes) => ("answered", ForwardResult::Answered(bytes)),
         // Take the session over, but at most once a minute, so that it does not move between nodes on every poll.
-        None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => ("claimed", ForwardResult::Unanswered),
+        None if !server.takeovers.is_recent(uid, server.clock.boot_time()) => ("claimed", ForwardResult::Unanswered),
         None => ("refused", ForwardResult::RetryLater),
     };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);

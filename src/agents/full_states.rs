@@ -3,6 +3,7 @@
 //! The size of a response is estimated at the time of the request and corrected when it arrives.
 
 use ampora_base::telemetry::names;
+use ampora_time::BootTime;
 use parking_lot::Mutex;
 
 use super::budget::TokenBucket;
@@ -40,60 +41,60 @@ impl ReservedKib {
 
 impl FullStateLimiter {
     /// Creates a limiter with its whole budget available.
-    pub fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
-        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second, now_ms)))
+    pub fn new(agents_per_second: u32, bytes_per_second: u32, now: BootTime) -> Self {
+        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second, now)))
     }
 
     /// Reserves budget for one request. Returns `None` if the request must be deferred.
-    pub fn reserve(&self, now_ms: u64) -> Option<ReservedKib> {
-        let reservation = self.0.lock().reserve(now_ms);
+    pub fn reserve(&self, now: BootTime) -> Option<ReservedKib> {
+        let reservation = self.0.lock().reserve(now);
         let metric = if reservation.is_some() { names::FULL_STATES_ASKED } else { names::FULL_STATES_DEFERRED };
         metrics::counter!(metric).increment(1);
         reservation
     }
 
     /// Whether the budget is exhausted.
-    pub fn is_exhausted(&self, now_ms: u64) -> bool {
-        !self.0.lock().allows_request(now_ms)
+    pub fn is_exhausted(&self, now: BootTime) -> bool {
+        !self.0.lock().allows_request(now)
     }
 
     /// Corrects the budget by the difference between the reserved size and the actual size of the response.
-    pub fn settle(&self, reserved: ReservedKib, bytes: usize, now_ms: u64) {
+    pub fn settle(&self, reserved: ReservedKib, bytes: usize, now: BootTime) {
         metrics::counter!(names::FULL_STATE_BYTES).increment(bytes as u64);
-        self.0.lock().settle(reserved, bytes, now_ms);
+        self.0.lock().settle(reserved, bytes, now);
     }
 }
 
 impl Budgets {
-    fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
+    fn new(agents_per_second: u32, bytes_per_second: u32, now: BootTime) -> Self {
         Self {
-            agents: TokenBucket::new(agents_per_second, now_ms),
-            bytes: TokenBucket::new(bytes_per_second, now_ms),
+            agents: TokenBucket::new(agents_per_second, now),
+            bytes: TokenBucket::new(bytes_per_second, now),
             bytes_per_second,
             estimate_kib: FIRST_ESTIMATE_KIB,
         }
     }
 
-    fn allows_request(&mut self, now_ms: u64) -> bool {
+    fn allows_request(&mut self, now: BootTime) -> bool {
         // If the estimate exceeds the bucket's capacity, a full bucket is enough. Otherwise no request would ever pass.
         let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
-        self.bytes.refill_and_check(bytes, now_ms) && self.agents.refill_and_check(1, now_ms)
+        self.bytes.refill_and_check(bytes, now) && self.agents.refill_and_check(1, now)
     }
 
-    fn reserve(&mut self, now_ms: u64) -> Option<ReservedKib> {
-        if !self.allows_request(now_ms) {
+    fn reserve(&mut self, now: BootTime) -> Option<ReservedKib> {
+        if !self.allows_request(now) {
             return None;
         }
-        self.agents.spend(1, now_ms);
-        self.bytes.overdraw(u32::from(self.estimate_kib) * KIB, now_ms);
+        self.agents.spend(1, now);
+        self.bytes.overdraw(u32::from(self.estimate_kib) * KIB, now);
         Some(ReservedKib(self.estimate_kib))
     }
 
-    fn settle(&mut self, reserved: ReservedKib, bytes: usize, now_ms: u64) {
+    fn settle(&mut self, reserved: ReservedKib, bytes: usize, now: BootTime) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let expected = u32::from(reserved.0) * KIB;
         match bytes.checked_sub(expected) {
-            Some(excess) => self.bytes.overdraw(excess, now_ms),
+            Some(excess) => self.bytes.overdraw(excess, now),
             None => self.bytes.refund(expected - bytes),
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
@@ -112,11 +113,11 @@ mod tests {
     /// Requests states of `size` bytes as fast as allowed. Returns the total bytes and agents.
     fn request_states(size: usize, seconds: u64, budgets: &mut Budgets) -> (usize, u32) {
         let (mut bytes, mut agents) = (0, 0);
-        for now_ms in 0..seconds * 1000 {
-            while let Some(reserved) = budgets.reserve(now_ms) {
+        for now in (0..seconds * 1000).map(BootTime::from_ms) {
+            while let Some(reserved) = budgets.reserve(now) {
                 agents += 1;
                 bytes += size;
-                budgets.settle(reserved, size, now_ms);
+                budgets.settle(reserved, size, now);
             }
         }
         (bytes, agents)
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn small_states_are_bounded_by_their_number() {
-        let mut budgets = Budgets::new(200, 8 << 20, 0);
+        let mut budgets = Budgets::new(200, 8 << 20, BootTime::ZERO);
         let (_, agents) = request_states(2_000, 10, &mut budgets);
         // The initial 200 requests, plus 200 in each of the 10 seconds.
         assert!((2_150..=2_200).contains(&agents), "{agents}");
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn large_states_are_bounded_by_their_bytes() {
         for size in [100_000, 1 << 20, 20 << 20] {
-            let mut budgets = Budgets::new(200, 8 << 20, 0);
+            let mut budgets = Budgets::new(200, 8 << 20, BootTime::ZERO);
             let (bytes, _) = request_states(size, 20, &mut budgets);
             // The initial budget, 20 seconds of refill, and one response that overdraws the budget.
             let bytes_max = 21 * (8 << 20) + size;
@@ -143,20 +144,20 @@ mod tests {
 
     #[test]
     fn unanswered_request_costs_its_estimate() {
-        let mut budgets = Budgets::new(1_000_000, 1 << 20, 0);
-        let granted = (0..).take_while(|_| budgets.reserve(0).is_some()).count();
+        let mut budgets = Budgets::new(1_000_000, 1 << 20, BootTime::ZERO);
+        let granted = (0..).take_while(|_| budgets.reserve(BootTime::ZERO).is_some()).count();
         // 1 MiB of budget divided by the initial estimate of 32 KiB.
         assert_eq!(granted, 32);
-        assert!(budgets.reserve(500).is_some());
+        assert!(budgets.reserve(BootTime::from_ms(500)).is_some());
     }
 
     #[test]
     fn estimate_converges_to_the_actual_size() {
-        let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
+        let mut budgets = Budgets::new(1_000_000, u32::MAX, BootTime::ZERO);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
-                let reserved = budgets.reserve(0).unwrap();
-                budgets.settle(reserved, size, 0);
+                let reserved = budgets.reserve(BootTime::ZERO).unwrap();
+                budgets.settle(reserved, size, BootTime::ZERO);
                 budgets.bytes.refund(u32::MAX);
             }
             assert_eq!(budgets.estimate_kib, kib);

@@ -16,6 +16,7 @@ use ampora_proto::identity::{Scope, Sender, Verdict, uuid_v7};
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
+use ampora_time::BootTime;
 
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use super::convert::LargeParts;
@@ -86,12 +87,12 @@ pub(super) fn route(
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: &Arrival,
-    now_ms: u64,
+    now: BootTime,
 ) -> MessageRoute {
     let (uid, message) = (arrival.uid(), &arrival.incoming.message);
     let has_new_uid = arrival.new_uid.is_some();
     // If this is the first message under a replacement uid that the agent did not ask for, remember the shared uid.
-    if has_new_uid && state.last_seen_ms == 0 && message.flags & REQUEST_INSTANCE_UID == 0 {
+    if has_new_uid && state.last_seen == BootTime::ZERO && message.flags & REQUEST_INSTANCE_UID == 0 {
         state.conflict.get_or_insert_default().former_uid = Some(arrival.incoming.uid);
     }
     if let Some(description) = &message.agent_description {
@@ -103,7 +104,7 @@ pub(super) fn route(
         sequence: message.sequence_num,
         previous: state.session.last_sequence(),
     };
-    match state.holder.message(sender, now_ms) {
+    match state.holder.message(sender, now) {
         Verdict::Serve | Verdict::TakeOver { .. } => {
             link_connection(server, uid, state, source);
             if state.holder.is_ambiguous() {
@@ -128,9 +129,9 @@ pub(super) fn route(
 ///
 /// Returns `true` if the agent must use another uid, which it gets with the reply to its next message.
 pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let verdict = agent.with(|state| {
-        let verdict = state.holder.pong(source.connection(), now_ms);
+        let verdict = state.holder.pong(source.connection(), now);
         if let Some(Verdict::Keep { newcomer, fingerprint }) = verdict {
             restore_holder(server, agent.uid, state, source, newcomer, fingerprint);
         }
@@ -156,14 +157,14 @@ fn replacement_uid(
     if !requests_uid && !server.has_aliases.load(Ordering::Acquire) {
         return None;
     }
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let mut aliases = server.aliases.lock();
     server.has_aliases.store(requests_uid || !aliases.is_empty(), Ordering::Release);
     if requests_uid {
         let generated = generate_uid(server);
-        return Some(aliases.issue(&[Scope::Anywhere], old, generated, now_ms));
+        return Some(aliases.issue(&[Scope::Anywhere], old, generated, now));
     }
-    aliases.resolve(source.connection(), old, now_ms)
+    aliases.resolve(source.connection(), old, now)
 }
 
 /// Issues a new uid to an agent that may not use `old`.
@@ -181,12 +182,12 @@ pub(super) fn issue_uid(
     }
     scopes.extend(fingerprint.map(Scope::Description));
     let generated = generate_uid(server);
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let mut aliases = server.aliases.lock();
     server.has_aliases.store(true, Ordering::Release);
-    let new = aliases.issue(&scopes, old, generated, now_ms);
+    let new = aliases.issue(&scopes, old, generated, now);
     drop(aliases);
-    state.conflict.get_or_insert_default().shared_ms = Some(now_ms);
+    state.conflict.get_or_insert_default().shared_at = Some(now);
     // `issue` returns an earlier replacement if there is one, so each replacement is logged only once.
     if new == generated {
         tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
@@ -195,7 +196,7 @@ pub(super) fn issue_uid(
 }
 
 fn generate_uid(server: &AgentServer) -> InstanceUid {
-    uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
+    uuid_v7(server.clock.wall_time(), server.entropy.bytes())
 }
 
 /// Gives the uid back to the source's connection. The session is reset, because its state came from the newcomer's

@@ -7,6 +7,7 @@ use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_time::BootTime;
 
 use super::agent::{Agent, ConnectionState};
 use super::server::AgentServer;
@@ -22,23 +23,23 @@ pub fn record(
     source: &MessageSource,
     kind: MessageKind,
     sequence: Option<u64>,
-    now_ms: u64,
+    now: BootTime,
 ) {
-    let wall_ms = server.clock.wall_ms();
+    let wall_time = server.clock.wall_time();
     // A consecutive sequence number shows that the agent has not restarted, so even a long gap is a real interval.
     let last_sequence = state.session.last_sequence();
     let is_consecutive = sequence.is_some() && last_sequence.and_then(|last| last.checked_add(1)) == sequence;
     let previous_connection = std::mem::replace(&mut state.last_connection, source.connection());
     if is_consecutive && previous_connection == source.connection() {
-        let silent_ms = match state.last_seen_ms {
-            0 => estimate_silence_ms(server, uid),
-            last_seen_ms => now_ms.saturating_sub(last_seen_ms),
+        let silent_ms = match state.last_seen {
+            BootTime::ZERO => estimate_silence_ms(server, uid),
+            last_seen => now.ms_since(last_seen),
         };
         state.intervals.record(silent_ms);
     }
-    state.last_seen_ms = now_ms;
-    state.alive_ms = now_ms;
-    state.seen_wall_ms = wall_ms;
+    state.last_seen = now;
+    state.alive_at = now;
+    state.seen_at = wall_time;
     state.heartbeat_count = state.heartbeat_count.saturating_add(u8::from(kind == MessageKind::Heartbeat));
     state.expects_heartbeats = source.transport() == Transport::Http
         || state.heartbeat_count >= 2
@@ -53,22 +54,22 @@ fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     lost.map_or(0, |released| {
         // A silent agent's session is released after two heartbeat windows.
         let before_release_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
-        let since_release_ms = server.consensus.fleet_time_ms().saturating_sub(released.at_ms);
+        let since_release_ms = server.consensus.fleet_time().ms_since(released.at);
         since_release_ms.saturating_add(before_release_ms)
     })
 }
 
 /// Records a pong on the agent's socket.
 pub fn record_pong(server: &AgentServer, agent: &Agent, connection: ConnectionKey) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     agent.with(|state| {
         let is_linked = state.ownership.uses(connection);
         if is_linked {
-            state.alive_ms = now_ms;
+            state.alive_at = now;
         }
         // Pongs keep an agent from going stale only if no heartbeats are expected.
         if is_linked && !state.expects_heartbeats {
-            state.last_seen_ms = now_ms;
+            state.last_seen = now;
         }
     });
 }
@@ -77,10 +78,10 @@ pub fn record_pong(server: &AgentServer, agent: &Agent, connection: ConnectionKe
 /// (C-306).
 pub fn extend_deadline(server: &AgentServer, agent: &Agent, wait: Duration) {
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    let until_ms = server.clock.boot_ms().saturating_add(wait_ms);
+    let until = server.clock.boot_time() + wait_ms;
     agent.with(|state| {
         if state.ownership.is_connected() && state.transport == Transport::Http {
-            state.last_seen_ms = state.last_seen_ms.max(until_ms);
+            state.last_seen = state.last_seen.max(until);
         }
     });
 }

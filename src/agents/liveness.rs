@@ -16,6 +16,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::proposal::{Origin, RegisterNode};
 use ampora_raft::time::{LeaseClock, RenewalStart};
+use ampora_time::BootTime;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -25,7 +26,7 @@ use super::claims;
 use super::server::AgentServer;
 
 /// The lease expiry time of a standalone node, which no other node could declare dead.
-const NEVER_EXPIRES: u64 = u64::MAX;
+const NEVER_EXPIRES: BootTime = BootTime::MAX;
 
 /// The number of renewals per TTL. Three in a row may be lost.
 const RENEWALS_PER_TTL: u32 = 4;
@@ -57,7 +58,7 @@ pub struct LocalLiveness {
     ttl: Duration,
     epoch: AtomicU64,
     /// Boot time at which the lease expires.
-    until_ms: AtomicU64,
+    valid_until_ms: AtomicU64,
     lease: Mutex<LeaseClock>,
     wake: Notify,
 }
@@ -78,7 +79,7 @@ impl LocalLiveness {
         Self {
             ttl,
             epoch: AtomicU64::new(epoch.0),
-            until_ms: AtomicU64::new(0),
+            valid_until_ms: AtomicU64::new(0),
             lease: Mutex::default(),
             wake: Notify::new(),
         }
@@ -90,13 +91,13 @@ impl LocalLiveness {
     }
 
     /// Whether the lease is valid at this boot time, so that the node may send offers and instructions.
-    pub fn may_act(&self, now_ms: u64) -> bool {
-        now_ms < self.until_ms.load(Ordering::Acquire)
+    pub fn may_act(&self, now: BootTime) -> bool {
+        now < self.valid_until()
     }
 
     /// Whether this is the only node of the cluster.
     pub fn is_alone(&self) -> bool {
-        self.until_ms.load(Ordering::Acquire) == NEVER_EXPIRES
+        self.valid_until() == NEVER_EXPIRES
     }
 
     /// Triggers a lease check after a proposal from `epoch` was rejected because that epoch has ended.
@@ -106,21 +107,29 @@ impl LocalLiveness {
         }
     }
 
+    fn valid_until(&self) -> BootTime {
+        BootTime::from_ms(self.valid_until_ms.load(Ordering::Acquire))
+    }
+
+    fn set_valid_until(&self, until: BootTime) {
+        self.valid_until_ms.store(until.as_ms(), Ordering::Release);
+    }
+
     fn record_renewal(&self, renewal_start: RenewalStart, ttl_ms: u64) {
         let mut lease = self.lease.lock();
         lease.extend(renewal_start, ttl_ms);
-        self.until_ms.store(lease.valid_until_ms(), Ordering::Release);
+        self.set_valid_until(lease.valid_until());
     }
 
     fn set_alone(&self) {
-        self.until_ms.store(NEVER_EXPIRES, Ordering::Release);
+        self.set_valid_until(NEVER_EXPIRES);
     }
 
     /// Invalidates the lease until the next successful renewal.
     fn invalidate(&self) {
         let mut lease = self.lease.lock();
         lease.invalidate();
-        self.until_ms.store(0, Ordering::Release);
+        self.set_valid_until(BootTime::ZERO);
     }
 
     fn set_epoch(&self, epoch: Epoch) {
@@ -148,7 +157,7 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut could_act = false;
     loop {
-        let previous_expiry_ms = server.liveness.until_ms.load(Ordering::Acquire);
+        let previous_expiry = server.liveness.valid_until();
         let lease_check = tokio::select! {
             lease_check = check_lease(&server) => lease_check,
             () = stop.cancelled() => return,
@@ -156,9 +165,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         // If the lease is valid now, but its previous expiry has passed, the renewal came late. Treat that as losing
         // and regaining the lease, so that the work deferred in between is resumed.
         // The same holds if the node was alone until now, because its lease was then invalid until the renewal.
-        let has_gap = match previous_expiry_ms {
+        let has_gap = match previous_expiry {
             NEVER_EXPIRES => !server.liveness.is_alone(),
-            expiry_ms => server.clock.boot_ms() >= expiry_ms,
+            expiry => server.clock.boot_time() >= expiry,
         };
         could_act &= !(server.may_act() && has_gap);
         let pause = match lease_check {
@@ -174,23 +183,23 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             }
         };
         could_act = handle_lease_change(&server, could_act);
-        let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
+        let until = server.liveness.valid_until();
         // Retry quickly while there is no valid lease.
         let pause = if could_act { pause } else { pause.min(RETRY_DELAY) };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = server.liveness.wake.notified() => {}
             () = server.changes.next_nodes() => {}
-            () = wait_for_expiry(&server, until_ms), if could_act => {}
+            () = wait_for_expiry(&server, until), if could_act => {}
             () = stop.cancelled() => return,
         }
     }
 }
 
-/// Waits until the boot time reaches `until_ms`.
-async fn wait_for_expiry(server: &AgentServer, until_ms: u64) {
+/// Waits until the boot time reaches `until`.
+async fn wait_for_expiry(server: &AgentServer, until: BootTime) {
     loop {
-        let left_ms = until_ms.saturating_sub(server.clock.boot_ms());
+        let left_ms = until.ms_since(server.clock.boot_time());
         if left_ms == 0 {
             return;
         }
@@ -231,7 +240,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
         }
     }
     let epoch = liveness.epoch();
-    let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_ms());
+    let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_time());
     let renewal = server.renewals.renew(epoch);
     let timeout = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
     match tokio::time::timeout(timeout, renewal).await {

@@ -100,18 +100,18 @@ fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &
 
 /// Records that a message was completely handed to its transport.
 pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let agent = &receipt.agent;
     agent.with(|state| {
-        state.session.record_written(receipt.offer, &receipt.instruction_ids, now_ms);
+        state.session.record_written(receipt.offer, &receipt.instruction_ids, now);
         if let Some(hash) = receipt.offer {
-            state.offered = Some(Box::new((hash, now_ms)));
+            state.offered = Some(Box::new((hash, now)));
         }
         server.schedule(agent.uid, state.session.poll_timeout());
     });
     let Some(hash) = receipt.offer else { return };
     let update = AgentUpdate { sent_hash: Some(ConfigHash(hash)), ..AgentUpdate::default() };
-    server.batches.report(agent.uid, update, &server.consensus, now_ms);
+    server.batches.report(agent.uid, update, &server.consensus, now);
 }
 
 /// Builds a minimal acknowledgement.

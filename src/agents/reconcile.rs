@@ -50,12 +50,12 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
-                let deadline_ms = agent.with(|state| {
+                let deadline = agent.with(|state| {
                     let is_unassigned = desired::update_session(&view.fleet, record, state);
                     is_unassigned.then(|| state.session.poll_timeout()).flatten()
                 });
                 // If the configuration is no longer assigned, this timer ends any pending push.
-                server.schedule(*uid, deadline_ms);
+                server.schedule(*uid, deadline);
                 agent.wake();
             }
             tokio::task::yield_now().await;

@@ -26,6 +26,7 @@ use ampora_raft::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, PackageAggregate, ReleaseReason,
 };
 use ampora_storage::history::event::EventKind;
+use ampora_time::WallTime;
 use prost::Message;
 
 use super::agent::{Agent, ConnectionState};
@@ -48,7 +49,7 @@ pub struct LastReported {
 #[derive(Debug)]
 struct HeldReport {
     hashes: ReportHashes,
-    at_ms: u64,
+    at: WallTime,
     event: AgentEvent,
     /// The memory reserved in the history queue.
     _reservation: EventReservation,
@@ -135,12 +136,12 @@ pub(super) fn record_connected(
     record: Option<&AgentRecord>,
 ) {
     let transport = state.transport;
-    let at_ms = server.clock.wall_ms();
-    record_event(server, uid, fence, at_ms, AgentEvent::Connected { transport });
+    let at = server.clock.wall_time();
+    record_event(server, uid, fence, at, AgentEvent::Connected { transport });
     let held = state.last_reported.held.take();
     for report in held.into_iter().flat_map(|reports| *reports) {
         if state.last_reported.replace_baseline(report.hashes, record) {
-            record_event(server, uid, fence, report.at_ms, report.event);
+            record_event(server, uid, fence, report.at, report.event);
         }
     }
 }
@@ -155,7 +156,7 @@ pub(super) fn record_disconnected(
     why: DisconnectReason,
 ) {
     state.last_reported.clear();
-    record_event(server, uid, fence, server.clock.wall_ms(), AgentEvent::Disconnected(why));
+    record_event(server, uid, fence, server.clock.wall_time(), AgentEvent::Disconnected(why));
 }
 
 /// Records a disconnect for each session that the retention task released because its owner was declared dead.
@@ -166,7 +167,7 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
         return;
     };
     let view = server.consensus.view();
-    let at_ms = server.clock.wall_ms();
+    let at = server.clock.wall_time();
     for uid in agents {
         let session = before.agent_record(*uid).and_then(|record| record.session);
         let sessionless_record = view.fleet.agent_record(*uid).filter(|record| record.session.is_none());
@@ -174,13 +175,13 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
         let has_owner_died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
         if let Some(session) = session.filter(|_| has_owner_died) {
             let reason = DisconnectReason::OwnerDied(session.node);
-            record_event(server, *uid, session.fence, at_ms, AgentEvent::Disconnected(reason));
+            record_event(server, *uid, session.fence, at, AgentEvent::Disconnected(reason));
         }
     }
 }
 
-fn record_event(server: &AgentServer, agent: InstanceUid, fence: Fence, at_ms: u64, event: AgentEvent) {
-    server.history.push(PendingEvent { at_ms, agent, fence, event });
+fn record_event(server: &AgentServer, agent: InstanceUid, fence: Fence, at: WallTime, event: AgentEvent) {
+    server.history.push(PendingEvent { at, agent, fence, event });
 }
 
 /// Records the parts of a report that have changed. `update` and `parts` are derived from
@@ -194,18 +195,18 @@ pub(super) fn record_report(
 ) {
     let view = server.consensus.view();
     let record = view.fleet.agent_record(agent.uid).map(|record| &**record);
-    let at_ms = server.clock.wall_ms();
+    let at = server.clock.wall_time();
     agent.with(|state| {
         let capabilities = state.session.capabilities();
         let mut observe = |hashes: ReportHashes, event: &dyn Fn() -> AgentEvent| {
             if let Some(fence) = state.ownership.fence() {
                 if state.last_reported.replace_baseline(hashes, record) {
-                    record_event(server, agent.uid, fence, at_ms, event());
+                    record_event(server, agent.uid, fence, at, event());
                 }
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
                 if let Some(reservation) = server.history.reserve(&event) {
-                    state.last_reported.hold(HeldReport { hashes, at_ms, event, _reservation: reservation });
+                    state.last_reported.hold(HeldReport { hashes, at, event, _reservation: reservation });
                 }
             }
         };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
+use ampora_time::{BootTime, WallTime};
 use parking_lot::RwLock;
 
 use super::agent::{Agent, ConnectionState};
@@ -30,7 +31,7 @@ pub struct Presence {
     /// The transport in use.
     pub transport: Transport,
     /// The wall time of the agent's last message.
-    pub seen_wall_ms: u64,
+    pub seen_at: WallTime,
     /// The time since the agent was last seen. For an agent that polls rarely, it is scaled down so that it can be
     /// compared with the configured heartbeat window.
     pub silent_ms: u64,
@@ -106,13 +107,13 @@ impl Registry {
     }
 
     /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.
-    pub fn presence(&self, uid: InstanceUid, now_ms: u64, window_ms: u64) -> Option<Presence> {
+    pub fn presence(&self, uid: InstanceUid, now: BootTime, window_ms: u64) -> Option<Presence> {
         let agent = self.get(uid)?;
         Some(agent.with(|state| Presence {
             connected: state.ownership.is_connected(),
             transport: state.transport,
-            seen_wall_ms: state.seen_wall_ms,
-            silent_ms: state.intervals.scaled_silence_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
+            seen_at: state.seen_at,
+            silent_ms: state.intervals.scaled_silence_ms(now.ms_since(state.last_seen), window_ms),
             expects_heartbeats: state.expects_heartbeats,
         }))
     }

@@ -4,6 +4,8 @@
 //! reserve allows bursts, such as the reports caused by a rollout. Agents that report continuously use up the reserve
 //! and are then limited to the sustained rate.
 
+use ampora_time::BootTime;
+
 use super::budget::TokenBucket;
 
 /// The sustained number of updates per second and node.
@@ -29,39 +31,39 @@ pub struct ReportLimiter {
     bytes: TokenBucket,
     /// Boot time at which the reserve is full again. Each use postpones it, and the reserve is empty when it is
     /// [`RESERVE_REFILL_MS`] away.
-    reserve_full_at_ms: u64,
+    reserve_full_at: BootTime,
 }
 
 impl Default for ReportLimiter {
     fn default() -> Self {
         Self {
-            updates: TokenBucket::new(UPDATES_PER_SECOND, 0),
-            bytes: TokenBucket::new(BYTES_PER_SECOND, 0),
-            reserve_full_at_ms: 0,
+            updates: TokenBucket::new(UPDATES_PER_SECOND, BootTime::ZERO),
+            bytes: TokenBucket::new(BYTES_PER_SECOND, BootTime::ZERO),
+            reserve_full_at: BootTime::ZERO,
         }
     }
 }
 
 impl ReportLimiter {
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
-    pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
-        self.is_within_rate(now_ms) || may_burst && self.reserve_full_at_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
+    pub fn allows(&mut self, now: BootTime, may_burst: bool) -> bool {
+        self.is_within_rate(now) || may_burst && self.reserve_full_at.ms_since(now) < RESERVE_REFILL_MS
     }
 
-    fn is_within_rate(&mut self, now_ms: u64) -> bool {
-        self.updates.refill_and_check(1, now_ms) && self.bytes.refill_and_check(1, now_ms)
+    fn is_within_rate(&mut self, now: BootTime) -> bool {
+        self.updates.refill_and_check(1, now) && self.bytes.refill_and_check(1, now)
     }
 
     /// Charges a report to the sustained rate or, if that is exceeded, to the reserve. The report may be larger than
     /// the remaining bytes.
-    pub fn charge(&mut self, bytes: usize, now_ms: u64) {
-        if !self.is_within_rate(now_ms) {
+    pub fn charge(&mut self, bytes: usize, now: BootTime) {
+        if !self.is_within_rate(now) {
             let cost_ms = (bytes as u64).div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
-            self.reserve_full_at_ms = self.reserve_full_at_ms.max(now_ms).saturating_add(cost_ms);
+            self.reserve_full_at = self.reserve_full_at.max(now) + cost_ms;
             return;
         }
-        self.updates.spend(1, now_ms);
-        self.bytes.spend(u32::try_from(bytes).unwrap_or(u32::MAX), now_ms);
+        self.updates.spend(1, now);
+        self.bytes.spend(u32::try_from(bytes).unwrap_or(u32::MAX), now);
     }
 }
 
@@ -69,10 +71,10 @@ impl ReportLimiter {
 mod tests {
     use super::*;
 
-    fn send_until_limited(limiter: &mut ReportLimiter, bytes: usize, at_ms: u64, may_burst: bool) -> u32 {
+    fn send_until_limited(limiter: &mut ReportLimiter, bytes: usize, at: BootTime, may_burst: bool) -> u32 {
         let mut count = 0;
-        while limiter.allows(at_ms, may_burst) {
-            limiter.charge(bytes, at_ms);
+        while limiter.allows(at, may_burst) {
+            limiter.charge(bytes, at);
             count += 1;
         }
         count
@@ -82,17 +84,20 @@ mod tests {
     fn reserve_allows_one_burst_and_refills_slowly() {
         let mut limiter = ReportLimiter::default();
         // One second of the sustained rate (2 000), plus the whole reserve (300 000).
-        assert_eq!(send_until_limited(&mut limiter, 100, 0, true), 302_000);
+        assert_eq!(send_until_limited(&mut limiter, 100, BootTime::ZERO, true), 302_000);
         // A second later, the reserve has regained only 500 updates.
-        assert_eq!(send_until_limited(&mut limiter, 100, 1_000, true), 2_500);
-        assert_eq!(send_until_limited(&mut limiter, 4096, 10 * RESERVE_REFILL_MS, true), 256 + 18_750);
+        assert_eq!(send_until_limited(&mut limiter, 100, BootTime::from_ms(1_000), true), 2_500);
+        assert_eq!(
+            send_until_limited(&mut limiter, 4096, BootTime::from_ms(10 * RESERVE_REFILL_MS), true),
+            256 + 18_750
+        );
     }
 
     #[test]
     fn small_reports_are_bounded_by_number_and_large_ones_by_bytes() {
         let mut limiter = ReportLimiter::default();
-        assert_eq!(send_until_limited(&mut limiter, 100, 0, false), UPDATES_PER_SECOND);
-        assert_eq!(send_until_limited(&mut limiter, 100, 500, false), UPDATES_PER_SECOND / 2);
-        assert_eq!(send_until_limited(&mut limiter, 4096, 10_000, false), BYTES_PER_SECOND / 4096);
+        assert_eq!(send_until_limited(&mut limiter, 100, BootTime::ZERO, false), UPDATES_PER_SECOND);
+        assert_eq!(send_until_limited(&mut limiter, 100, BootTime::from_ms(500), false), UPDATES_PER_SECOND / 2);
+        assert_eq!(send_until_limited(&mut limiter, 4096, BootTime::from_ms(10_000), false), BYTES_PER_SECOND / 4096);
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
+use ampora_time::BootTime;
 
 /// The minimum interval between updates of fields that the server acts on, such as labels and health.
 const STATE_INTERVAL_MS: u64 = 5_000;
@@ -19,7 +20,7 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 pub struct PendingReports {
     pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
     /// The agents with a pending update that is not held, ordered by due time.
-    due: BTreeSet<(u64, InstanceUid)>,
+    due: BTreeSet<(BootTime, InstanceUid)>,
     last_proposed: BTreeMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until this node's claim of them is granted or has failed.
     held: BTreeSet<InstanceUid>,
@@ -36,13 +37,13 @@ struct PendingUpdate {
     /// a rollout does not count it as a failure of the offered configuration.
     unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
-    due_ms: u64,
+    due_at: BootTime,
 }
 
 /// An agent's last proposed update.
 #[derive(Clone, Copy, Debug)]
 struct LastProposed {
-    at_ms: u64,
+    at: BootTime,
     /// The last proposed value of `Health::healthy`, if any.
     healthy: Option<bool>,
 }
@@ -63,13 +64,13 @@ enum Urgency {
 impl PendingReports {
     /// Merges `update` into the agent's pending update. `record` is the committed state, without
     /// updates in flight.
-    pub fn add(&mut self, uid: InstanceUid, update: AgentUpdate, record: Option<&AgentRecord>, now_ms: u64) {
+    pub fn add(&mut self, uid: InstanceUid, update: AgentUpdate, record: Option<&AgentRecord>, now: BootTime) {
         // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
         // hide how long it has been waiting.
-        let earliest_ms = self.pending.get(&uid).map_or(now_ms, |earlier| earlier.due_ms.min(now_ms));
+        let earliest = self.pending.get(&uid).map_or(now, |earlier| earlier.due_at.min(now));
         let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
-                self.due.remove(&(earlier.due_ms, uid));
+                self.due.remove(&(earlier.due_at, uid));
                 let overwritten = overwritten_failure(&earlier.update, &update);
                 let unhealthy = unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
                 (overwritten.or(earlier.failed), unhealthy, merge(earlier.update, update))
@@ -77,7 +78,7 @@ impl PendingReports {
             None => (None, None, update),
         };
         let last = self.last_proposed.get(&uid);
-        let last_ms = last.map(|last| last.at_ms);
+        let last_at = last.map(|last| last.at);
         let urgency = if failed.is_some() || turns_unhealthy(&update, record, last) {
             Urgency::Immediate
         } else if self.in_flight.contains_key(&uid) {
@@ -87,29 +88,29 @@ impl PendingReports {
         } else {
             urgency(&update, record)
         };
-        let due_ms = match (urgency, last_ms) {
+        let due_at = match (urgency, last_at) {
             (Urgency::Unchanged, _) => return,
-            (Urgency::Immediate, _) | (_, None) => earliest_ms,
-            (Urgency::State, Some(last)) => earliest_ms.max(last + STATE_INTERVAL_MS),
-            (Urgency::Text, Some(last)) => earliest_ms.max(last + TEXT_INTERVAL_MS),
+            (Urgency::Immediate, _) | (_, None) => earliest,
+            (Urgency::State, Some(last)) => earliest.max(last + STATE_INTERVAL_MS),
+            (Urgency::Text, Some(last)) => earliest.max(last + TEXT_INTERVAL_MS),
         };
         if !self.held.contains(&uid) {
-            self.due.insert((due_ms, uid));
+            self.due.insert((due_at, uid));
         }
-        let pending = PendingUpdate { failed, unhealthy, update, due_ms };
+        let pending = PendingUpdate { failed, unhealthy, update, due_at };
         self.pending.insert(uid, Box::new(pending));
     }
 
-    /// Takes the update with the earliest due time, if it is due at `now_ms`.
-    pub fn take_next_due(&mut self, now_ms: u64) -> Option<(InstanceUid, AgentUpdate)> {
-        let (due_ms, uid) = *self.due.first()?;
-        if due_ms > now_ms {
+    /// Takes the update with the earliest due time, if it is due at `now`.
+    pub fn take_next_due(&mut self, now: BootTime) -> Option<(InstanceUid, AgentUpdate)> {
+        let (due_at, uid) = *self.due.first()?;
+        if due_at > now {
             return None;
         }
         let update = self.take(uid)?;
         let is_healthy = update.health.as_ref().map(|health| health.healthy);
         let was_healthy = self.last_proposed.get(&uid).and_then(|last| last.healthy);
-        let proposed = LastProposed { at_ms: now_ms, healthy: is_healthy.or(was_healthy) };
+        let proposed = LastProposed { at: now, healthy: is_healthy.or(was_healthy) };
         self.last_proposed.insert(uid, proposed);
         Some((uid, update))
     }
@@ -137,7 +138,7 @@ impl PendingReports {
             });
         }
         let pending = self.pending.remove(&uid)?;
-        self.due.remove(&(pending.due_ms, uid));
+        self.due.remove(&(pending.due_at, uid));
         Some(pending.update)
     }
 
@@ -145,7 +146,7 @@ impl PendingReports {
     pub fn hold(&mut self, uid: InstanceUid) {
         self.held.insert(uid);
         if let Some(pending) = self.pending.get(&uid) {
-            self.due.remove(&(pending.due_ms, uid));
+            self.due.remove(&(pending.due_at, uid));
         }
     }
 
@@ -154,7 +155,7 @@ impl PendingReports {
         if self.held.remove(&uid)
             && let Some(pending) = self.pending.get(&uid)
         {
-            self.due.insert((pending.due_ms, uid));
+            self.due.insert((pending.due_at, uid));
         }
     }
 
@@ -175,7 +176,7 @@ impl PendingReports {
     pub fn drop_pending(&mut self, uid: InstanceUid) -> bool {
         let pending = self.pending.remove(&uid);
         if let Some(pending) = &pending {
-            self.due.remove(&(pending.due_ms, uid));
+            self.due.remove(&(pending.due_at, uid));
         }
         pending.is_some()
     }
@@ -199,8 +200,8 @@ impl PendingReports {
     }
 
     /// Returns the time at which the next update is due.
-    pub fn next_due_ms(&self) -> Option<u64> {
-        self.due.first().map(|(due_ms, _)| *due_ms)
+    pub fn next_due(&self) -> Option<BootTime> {
+        self.due.first().map(|(due_at, _)| *due_at)
     }
 }
 

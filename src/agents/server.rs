@@ -16,7 +16,7 @@ use ampora_proto::wire;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{AgentRecord, ConfigStatus, Session, Transport};
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use super::agent::Agent;
@@ -107,7 +107,7 @@ pub struct AgentServer {
     /// The store for large reports, such as effective configurations and health trees.
     pub bodies: ReportedBodies,
     /// Session deadlines in boot time. Outdated entries are harmless.
-    pub timers: Mutex<BTreeSet<(u64, InstanceUid)>>,
+    pub timers: Mutex<BTreeSet<(BootTime, InstanceUid)>>,
     /// The client for other nodes, once it is available.
     pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,
     /// Sessions recently taken from other nodes.
@@ -179,14 +179,14 @@ impl AgentServer {
     /// Whether this node may send offers and instructions, and propose changes to the state of deliveries. Without a
     /// valid lease, a node only acknowledges messages.
     pub fn may_act(&self) -> bool {
-        self.liveness.may_act(self.clock.boot_ms())
+        self.liveness.may_act(self.clock.boot_time())
     }
 
     /// Returns the context for storing the agent's bodies.
     pub fn body_reporter(&self, uid: InstanceUid) -> BodyReporter {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid);
-        BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
+        BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_time())
     }
 
     /// Returns the agent from the registry. A missing agent is added, with a session restored from its fleet record.
@@ -215,13 +215,13 @@ impl AgentServer {
     /// Returns the connection state of an agent.
     pub fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let window_ms = self.settings.heartbeat_window_ms;
-        self.registry.presence(uid, self.clock.boot_ms(), window_ms)
+        self.registry.presence(uid, self.clock.boot_time(), window_ms)
     }
 
-    /// Schedules a timer for the agent's session at the boot time `at_ms`. Does nothing if `at_ms` is `None`.
-    pub fn schedule(&self, uid: InstanceUid, at_ms: Option<u64>) {
-        if let Some(at_ms) = at_ms {
-            self.timers.lock().insert((at_ms, uid));
+    /// Schedules a timer for the agent's session at the boot time `at`. Does nothing if `at` is `None`.
+    pub fn schedule(&self, uid: InstanceUid, at: Option<BootTime>) {
+        if let Some(at) = at {
+            self.timers.lock().insert((at, uid));
         }
     }
 }

@@ -7,6 +7,7 @@
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
+use ampora_time::BootTime;
 use ampora_view::redact;
 
 use super::agent::ConnectionState;
@@ -29,10 +30,10 @@ pub fn append_conflict_hint(server: &AgentServer, state: &ConnectionState, repor
     if status.status() != wire::RemoteConfigStatuses::Failed {
         return;
     }
-    let now_ms = server.clock.boot_ms();
-    let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < RECENT_CONFLICT_MS;
+    let now = server.clock.boot_time();
+    let is_recent = |at: BootTime| now.ms_since(at) < RECENT_CONFLICT_MS;
     let conflict = state.conflict.as_ref();
-    if conflict.is_some_and(|conflict| conflict.shared_ms.is_some_and(is_recent)) {
+    if conflict.is_some_and(|conflict| conflict.shared_at.is_some_and(is_recent)) {
         status.error_message.push_str(CONFLICT_HINT);
     }
 }

@@ -37,7 +37,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    if !server.liveness.may_act(server.clock.boot_ms()) {
+    if !server.liveness.may_act(server.clock.boot_time()) {
         return;
     }
     let is_leader = server.consensus.status().leader == Some(server.proposer.node);
@@ -78,7 +78,7 @@ fn note_to_propose(server: &AgentServer, fleet: &Fleet, uid: InstanceUid, is_lea
     let fence = session.filter(|session| session.node == server.proposer.node && presence.is_some())?.fence;
     let observed = silent_presence.map(|presence| Silence {
         fence,
-        since_ms: presence.seen_wall_ms,
+        since: presence.seen_at,
         is_long: presence.silent_ms >= window_ms.saturating_mul(2),
     });
     (observed != recorded).then(|| observed.map_or(SilenceNote::Ended(fence), SilenceNote::Silent))

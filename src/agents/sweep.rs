@@ -31,7 +31,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         }
         let view = server.consensus.view();
-        let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_ms());
+        let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_time().as_ms());
         let task_server = server.clone();
         let sweep_task = server.tasks.spawn_blocking(move || {
             let referenced = referenced_bodies(&view.fleet);

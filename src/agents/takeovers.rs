@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_proto::identity::{CONTEST_MS, TAKEOVER_MS};
 use ampora_raft::ids::{InstanceUid, NodeId};
+use ampora_time::BootTime;
 use parking_lot::Mutex;
 
 /// The maximum number of entries, about 4 MiB. The oldest is evicted first.
@@ -20,57 +21,57 @@ pub struct Takeovers(Mutex<TakeoverIndex>);
 #[derive(Debug, Default)]
 struct TakeoverIndex {
     /// The boot time of each takeover, and the previous owner.
-    by_uid: BTreeMap<InstanceUid, (u64, NodeId)>,
-    by_time: BTreeSet<(u64, InstanceUid)>,
+    by_uid: BTreeMap<InstanceUid, (BootTime, NodeId)>,
+    by_time: BTreeSet<(BootTime, InstanceUid)>,
 }
 
 impl Takeovers {
     /// Records that the agent's session was taken from the node `from`.
-    pub fn record(&self, uid: InstanceUid, from: NodeId, now_ms: u64) {
+    pub fn record(&self, uid: InstanceUid, from: NodeId, now: BootTime) {
         let mut takeovers = self.0.lock();
-        takeovers.expire(now_ms);
+        takeovers.expire(now);
         takeovers.remove(uid);
         if takeovers.by_uid.len() >= TAKEOVERS_MAX
             && let Some((_, oldest)) = takeovers.by_time.first().copied()
         {
             takeovers.remove(oldest);
         }
-        takeovers.by_uid.insert(uid, (now_ms, from));
-        takeovers.by_time.insert((now_ms, uid));
+        takeovers.by_uid.insert(uid, (now, from));
+        takeovers.by_time.insert((now, uid));
     }
 
     /// Returns the time until the session may be taken over again.
-    pub fn wait_ms(&self, uid: InstanceUid, now_ms: u64) -> u64 {
+    pub fn wait_ms(&self, uid: InstanceUid, now: BootTime) -> u64 {
         let takeovers = self.0.lock();
-        let at_ms = takeovers.by_uid.get(&uid).map(|(at_ms, _)| *at_ms);
-        at_ms.map_or(0, |at_ms| at_ms.saturating_add(TAKEOVER_MS).saturating_sub(now_ms))
+        let at = takeovers.by_uid.get(&uid).map(|(at, _)| *at);
+        at.map_or(0, |at| (at + TAKEOVER_MS).ms_since(now))
     }
 
     /// Whether the session was taken from any node within the last minute.
-    pub fn is_recent(&self, uid: InstanceUid, now_ms: u64) -> bool {
+    pub fn is_recent(&self, uid: InstanceUid, now: BootTime) -> bool {
         let mut takeovers = self.0.lock();
-        takeovers.expire(now_ms);
+        takeovers.expire(now);
         takeovers.by_uid.contains_key(&uid)
     }
 
     /// Whether the session was taken from `node` within the last minute.
-    pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
+    pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now: BootTime) -> bool {
         let mut takeovers = self.0.lock();
-        takeovers.expire(now_ms);
+        takeovers.expire(now);
         takeovers.by_uid.get(&uid).is_some_and(|(_, from)| *from == node)
     }
 }
 
 impl TakeoverIndex {
     fn remove(&mut self, uid: InstanceUid) {
-        if let Some((at_ms, _)) = self.by_uid.remove(&uid) {
-            self.by_time.remove(&(at_ms, uid));
+        if let Some((at, _)) = self.by_uid.remove(&uid) {
+            self.by_time.remove(&(at, uid));
         }
     }
 
-    fn expire(&mut self, now_ms: u64) {
-        while let Some((at_ms, uid)) = self.by_time.first().copied()
-            && now_ms >= at_ms.saturating_add(CONTEST_MS)
+    fn expire(&mut self, now: BootTime) {
+        while let Some((at, uid)) = self.by_time.first().copied()
+            && now >= at + CONTEST_MS
         {
             self.remove(uid);
         }
@@ -85,13 +86,13 @@ mod tests {
     fn takeover_blocks_the_next_for_five_seconds_and_expires_after_a_minute() {
         let takeovers = Takeovers::default();
         let uid = InstanceUid::from_u128(1);
-        assert_eq!(takeovers.wait_ms(uid, 0), 0);
-        takeovers.record(uid, NodeId(2), 1_000);
-        assert_eq!(takeovers.wait_ms(uid, 3_000), 3_000);
-        assert_eq!(takeovers.wait_ms(uid, 6_000), 0);
-        assert!(!takeovers.was_taken_from(uid, NodeId(3), 30_000));
-        assert!(takeovers.was_taken_from(uid, NodeId(2), 60_999));
-        assert!(!takeovers.was_taken_from(uid, NodeId(2), 61_000));
+        assert_eq!(takeovers.wait_ms(uid, BootTime::ZERO), 0);
+        takeovers.record(uid, NodeId(2), BootTime::from_ms(1_000));
+        assert_eq!(takeovers.wait_ms(uid, BootTime::from_ms(3_000)), 3_000);
+        assert_eq!(takeovers.wait_ms(uid, BootTime::from_ms(6_000)), 0);
+        assert!(!takeovers.was_taken_from(uid, NodeId(3), BootTime::from_ms(30_000)));
+        assert!(takeovers.was_taken_from(uid, NodeId(2), BootTime::from_ms(60_999)));
+        assert!(!takeovers.was_taken_from(uid, NodeId(2), BootTime::from_ms(61_000)));
     }
 
     #[test]
@@ -99,10 +100,10 @@ mod tests {
         let takeovers = Takeovers::default();
         let uid = |n: usize| InstanceUid::from_u128(n as u128 + 1);
         for n in 0..=TAKEOVERS_MAX {
-            takeovers.record(uid(n), NodeId(2), n as u64 / 10_000);
+            takeovers.record(uid(n), NodeId(2), BootTime::from_ms(n as u64 / 10_000));
         }
         assert_eq!(takeovers.0.lock().by_uid.len(), TAKEOVERS_MAX);
         assert_eq!(takeovers.0.lock().by_time.len(), TAKEOVERS_MAX);
-        assert!(!takeovers.was_taken_from(uid(0), NodeId(2), 10));
+        assert!(!takeovers.was_taken_from(uid(0), NodeId(2), BootTime::from_ms(10)));
     }
 }

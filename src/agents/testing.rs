@@ -20,12 +20,13 @@ use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Initialize, Proposal, RegisterNode, Tick};
 use ampora_raft::records::Session;
-use ampora_raft::time::{Clock, STEP_MAX_MS};
+use ampora_raft::time::STEP_MAX_MS;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::{BootTime, Clock, WallTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -72,19 +73,19 @@ impl Timings for NoopTimings {
 pub(crate) struct OffsetClock {
     offset_ms: AtomicU64,
     /// The system's boot time at which the clock was frozen.
-    frozen_at_ms: Mutex<Option<u64>>,
+    frozen_at: Mutex<Option<BootTime>>,
 }
 
 impl Clock for OffsetClock {
-    fn boot_ms(&self) -> u64 {
+    fn boot_time(&self) -> BootTime {
         // Read the system clock under the lock, so that freezing cannot move time backwards.
-        let frozen_at_ms = self.frozen_at_ms.lock();
-        let system_ms = frozen_at_ms.unwrap_or_else(|| SystemClock.boot_ms());
-        system_ms + self.offset_ms.load(Ordering::Relaxed)
+        let frozen_at = self.frozen_at.lock();
+        let system_time = frozen_at.unwrap_or_else(|| SystemClock.boot_time());
+        system_time + self.offset_ms.load(Ordering::Relaxed)
     }
 
-    fn wall_ms(&self) -> u64 {
-        SystemClock.wall_ms()
+    fn wall_time(&self) -> WallTime {
+        SystemClock.wall_time()
     }
 }
 
@@ -212,7 +213,7 @@ impl TestNodes {
             },
             changes,
             bodies: ReportedBodies::start(files).unwrap(),
-            full_states: FullStateLimiter::new(200, 8 << 20, 0),
+            full_states: FullStateLimiter::new(200, 8 << 20, BootTime::ZERO),
             history: HistoryQueue::new(),
         })
     }
@@ -235,8 +236,8 @@ impl TestNodes {
 
     /// Stops boot time, so that only [`Self::advance`] moves it, however long a thread stalls.
     pub(crate) fn freeze_clock(&self) {
-        let mut frozen_at_ms = self.clock.frozen_at_ms.lock();
-        *frozen_at_ms = Some(SystemClock.boot_ms());
+        let mut frozen_at = self.clock.frozen_at.lock();
+        *frozen_at = Some(SystemClock.boot_time());
     }
 
     /// Advances the clock in steps and renews all leases after each, so that fleet time advances too.

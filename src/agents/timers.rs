@@ -47,18 +47,18 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             abandon_stranded_instructions(&server);
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
-            undescribed.check(&server, server.clock.boot_ms());
+            undescribed.check(&server, server.clock.boot_time());
         }
     }
 }
 
 fn fire_due_timers(server: &AgentServer) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     loop {
         let uid = {
             let mut timers = server.timers.lock();
             match timers.first() {
-                Some((at_ms, uid)) if *at_ms <= now_ms => {
+                Some((at, uid)) if *at <= now => {
                     let uid = *uid;
                     timers.pop_first();
                     uid
@@ -69,14 +69,14 @@ fn fire_due_timers(server: &AgentServer) {
         let Some(agent) = server.registry.get(uid) else {
             continue;
         };
-        let next_ms = agent.with(|state| {
-            let events = state.session.handle_timeout(now_ms);
+        let next_at = agent.with(|state| {
+            let events = state.session.handle_timeout(now);
             delivery::finish(server, uid, state, events);
             state.session.poll_timeout()
         });
         agent.wake();
         // Always schedule in the future, so that this loop terminates.
-        server.schedule(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
+        server.schedule(uid, next_at.map(|at| at.max(now + 1)));
         transitions::drop_if_idle(server, uid);
     }
 }
@@ -86,12 +86,12 @@ fn fire_due_timers(server: &AgentServer) {
 /// This does not wait for an agent's next message. Heartbeats often arrive in bursts, so requests that were only sent
 /// in replies would leave the budget unused in between.
 fn request_deferred_full_states(server: &AgentServer) {
-    let now_ms = server.clock.boot_ms();
-    if !server.liveness.may_act(now_ms) {
+    let now = server.clock.boot_time();
+    if !server.liveness.may_act(now) {
         return;
     }
     for _ in 0..REQUESTS_PER_TICK_MAX {
-        if server.full_states.is_exhausted(now_ms) {
+        if server.full_states.is_exhausted(now) {
             return;
         }
         let Some(uid) = server.deferred_full_states.lock().pop_first() else {
@@ -103,10 +103,10 @@ fn request_deferred_full_states(server: &AgentServer) {
         let is_requested = agent.with(|state| {
             let mut reservation = None;
             let mut try_reserve = || {
-                reservation = server.full_states.reserve(now_ms);
+                reservation = server.full_states.reserve(now);
                 reservation.is_some()
             };
-            state.session.queue_full_state_request(now_ms, &mut try_reserve);
+            state.session.queue_full_state_request(now, &mut try_reserve);
             if let Some(reservation) = reservation {
                 state.full_state_reserved = reservation;
             }
@@ -120,13 +120,13 @@ fn request_deferred_full_states(server: &AgentServer) {
 
 /// Releases polling agents that have been silent for two heartbeat windows.
 pub(super) fn release_silent_polling_agents(server: &AgentServer) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     let window_ms = server.settings.heartbeat_window_ms;
     for agent in server.registry.agents() {
         let is_silent = agent.with(|state| {
             state.transport == Transport::Http
                 && state.ownership.is_connected()
-                && now_ms.saturating_sub(state.last_seen_ms) > state.intervals.window_ms(window_ms).saturating_mul(2)
+                && now.ms_since(state.last_seen) > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
         if is_silent {
             transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
@@ -139,14 +139,14 @@ pub(super) fn release_silent_polling_agents(server: &AgentServer) {
 /// The fleet already records these instructions as `Sent`, so no other node would send or end them. The check is
 /// periodic because this node is not notified when another node claims a session that it has released.
 fn abandon_stranded_instructions(server: &AgentServer) {
-    let now_ms = server.clock.boot_ms();
+    let now = server.clock.boot_time();
     for agent in server.registry.agents() {
         let mut state = agent.lock();
         if !state.ownership.is_absent() || state.session.is_idle() {
             continue;
         }
         let moved = server.owned_elsewhere(agent.uid).is_some();
-        if moved || now_ms.saturating_sub(state.last_seen_ms) > INSTRUCTION_TTL_MS {
+        if moved || now.ms_since(state.last_seen) > INSTRUCTION_TTL_MS {
             let events = state.session.abandon_instructions(moved);
             delivery::finish(server, agent.uid, &state, events);
             drop(state);

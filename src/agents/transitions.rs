@@ -68,9 +68,9 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             server.schedule(uid, state.session.poll_timeout());
         }
         Action::Displace => {
-            let now_ms = server.clock.boot_ms();
+            let now = server.clock.boot_time();
             // The agent at the other node now holds the uid. An answer to the ping shows that this socket is alive too.
-            state.holder.message(Sender::on(OTHER_NODE), now_ms);
+            state.holder.message(Sender::on(OTHER_NODE), now);
             state.ping();
         }
         Action::Dismiss(connection) => {
@@ -136,7 +136,7 @@ pub(super) fn drop_if_idle(server: &AgentServer, uid: InstanceUid) {
         }
         let awaits_release = server.recorded_fence(uid).is_some();
         if awaits_release {
-            server.schedule(uid, Some(server.clock.boot_ms() + RELEASE_CHECK_MS));
+            server.schedule(uid, Some(server.clock.boot_time() + RELEASE_CHECK_MS));
         }
         !awaits_release
     });

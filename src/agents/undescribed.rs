@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ampora_base::telemetry::names;
 use ampora_raft::ids::InstanceUid;
+use ampora_time::BootTime;
 
 use super::server::AgentServer;
 
@@ -21,19 +22,19 @@ const MINUTE_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub struct UndescribedTracker {
     agents: BTreeMap<InstanceUid, UndescribedAgent>,
-    minute_start_ms: u64,
+    minute_start: BootTime,
     logged_this_minute: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct UndescribedAgent {
-    since_ms: u64,
+    since: BootTime,
     is_logged: bool,
 }
 
 impl UndescribedTracker {
     /// Updates the gauge and logs overdue agents.
-    pub fn check(&mut self, server: &AgentServer, now_ms: u64) {
+    pub fn check(&mut self, server: &AgentServer, now: BootTime) {
         let view = server.consensus.view();
         let owned = view.fleet.undescribed_agents().filter(|record| {
             let session = view.fleet.valid_session(record);
@@ -44,7 +45,7 @@ impl UndescribedTracker {
             agent.with(|state| state.ownership.is_connected().then_some((record.uid, state.client)))
         });
         let clients: BTreeMap<_, _> = connected.collect();
-        let due = self.take_due(clients.keys().copied(), now_ms);
+        let due = self.take_due(clients.keys().copied(), now);
         for uid in due {
             let client = clients.get(&uid).copied().flatten();
             tracing::warn!(
@@ -54,22 +55,22 @@ impl UndescribedTracker {
             );
         }
         let tracked = self.agents.values();
-        let overdue = tracked.filter(|entry| now_ms >= entry.since_ms + GRACE_MS);
+        let overdue = tracked.filter(|entry| now >= entry.since + GRACE_MS);
         let overdue_count = u32::try_from(overdue.count()).unwrap_or(u32::MAX);
         metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(overdue_count));
     }
 
     /// Replaces the set of tracked agents and returns those to log now.
-    fn take_due(&mut self, connected: impl Iterator<Item = InstanceUid>, now_ms: u64) -> Vec<InstanceUid> {
-        if now_ms >= self.minute_start_ms + MINUTE_MS {
-            (self.minute_start_ms, self.logged_this_minute) = (now_ms, 0);
+    fn take_due(&mut self, connected: impl Iterator<Item = InstanceUid>, now: BootTime) -> Vec<InstanceUid> {
+        if now >= self.minute_start + MINUTE_MS {
+            (self.minute_start, self.logged_this_minute) = (now, 0);
         }
         let previous_agents = std::mem::take(&mut self.agents);
         let mut due = Vec::new();
         for uid in connected {
-            let new_entry = UndescribedAgent { since_ms: now_ms, is_logged: false };
+            let new_entry = UndescribedAgent { since: now, is_logged: false };
             let mut entry = previous_agents.get(&uid).copied().unwrap_or(new_entry);
-            let is_overdue = now_ms >= entry.since_ms + GRACE_MS;
+            let is_overdue = now >= entry.since + GRACE_MS;
             if is_overdue && !entry.is_logged && self.logged_this_minute < LOGGED_PER_MINUTE_MAX {
                 entry.is_logged = true;
                 self.logged_this_minute += 1;
@@ -92,23 +93,23 @@ mod tests {
     #[test]
     fn agent_is_logged_once_per_connection() {
         let mut undescribed = UndescribedTracker::default();
-        assert!(undescribed.take_due(uids(1), 0).is_empty());
-        assert!(undescribed.take_due(uids(1), GRACE_MS - 1).is_empty());
+        assert!(undescribed.take_due(uids(1), BootTime::ZERO).is_empty());
+        assert!(undescribed.take_due(uids(1), BootTime::from_ms(GRACE_MS - 1)).is_empty());
         let logged: Vec<_> = uids(1).collect();
-        assert_eq!(undescribed.take_due(uids(1), GRACE_MS), logged);
-        assert!(undescribed.take_due(uids(1), 10 * GRACE_MS).is_empty());
+        assert_eq!(undescribed.take_due(uids(1), BootTime::from_ms(GRACE_MS)), logged);
+        assert!(undescribed.take_due(uids(1), BootTime::from_ms(10 * GRACE_MS)).is_empty());
         // The agent disconnects and reconnects.
-        assert!(undescribed.take_due(uids(0), 11 * GRACE_MS).is_empty());
-        assert!(undescribed.take_due(uids(1), 12 * GRACE_MS).is_empty());
-        assert_eq!(undescribed.take_due(uids(1), 13 * GRACE_MS), logged);
+        assert!(undescribed.take_due(uids(0), BootTime::from_ms(11 * GRACE_MS)).is_empty());
+        assert!(undescribed.take_due(uids(1), BootTime::from_ms(12 * GRACE_MS)).is_empty());
+        assert_eq!(undescribed.take_due(uids(1), BootTime::from_ms(13 * GRACE_MS)), logged);
     }
 
     #[test]
     fn logging_is_rate_limited() {
         let mut undescribed = UndescribedTracker::default();
-        undescribed.take_due(uids(25), 0);
-        let logged = [10_000, 20_000, 60_000, 120_000, 180_000].map(|now_ms| {
-            let due = undescribed.take_due(uids(25), now_ms);
+        undescribed.take_due(uids(25), BootTime::ZERO);
+        let logged = [10_000, 20_000, 60_000, 120_000, 180_000].map(BootTime::from_ms).map(|now| {
+            let due = undescribed.take_due(uids(25), now);
             due.len()
         });
         assert_eq!(logged, [10, 0, 10, 5, 0]);

@@ -13,6 +13,7 @@ use ampora_cluster::origin;
 use ampora_raft::consensus::ClockComparison;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::Downtime;
+use ampora_time::{BootTime, FleetTime, WallTime};
 use tokio_util::sync::CancellationToken;
 
 use crate::server::AgentServer;
@@ -46,20 +47,20 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             continue;
         }
         let is_new_term = recorded_term != Some(status.term);
-        let now_ms = server.clock.boot_ms();
-        let is_fresh = |(queried_ms, _): &(u64, i64)| now_ms.saturating_sub(*queried_ms) < CLOCK_QUERY_PERIOD_MS;
+        let now = server.clock.boot_time();
+        let is_fresh = |(queried_at, _): &(BootTime, i64)| now.ms_since(*queried_at) < CLOCK_QUERY_PERIOD_MS;
         let cached_correction = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
         if cached_correction.is_none() {
             let clocks = server.consensus.clocks().await;
             log_wrong_clocks(&clocks, &mut logged_nodes);
-            clock_correction = clocks.correction_ms.map(|correction_ms| (now_ms, correction_ms));
+            clock_correction = clocks.correction_ms.map(|correction_ms| (now, correction_ms));
         }
         let Some((_, correction_ms)) = clock_correction else {
             continue;
         };
         let recorded = server.consensus.view().fleet.downtime();
-        let wall_ms = server.clock.wall_ms().saturating_add_signed(correction_ms);
-        if !is_new_term && !has_drifted(recorded, server.consensus.fleet_time_ms(), wall_ms) {
+        let wall_time = server.clock.wall_time().offset_by(correction_ms);
+        if !is_new_term && !has_drifted(recorded, server.consensus.fleet_time(), wall_time) {
             continue;
         }
         if cached_correction.is_some() {
@@ -95,9 +96,10 @@ fn log_wrong_clocks(clocks: &ClockComparison, logged_nodes: &mut Vec<NodeId>) {
 }
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.
-fn has_drifted(recorded: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
-    let offset = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
-    let difference = offset(wall_ms, fleet_ms) - offset(recorded.wall_ms, recorded.at_ms);
+fn has_drifted(recorded: Downtime, fleet_time: FleetTime, wall_time: WallTime) -> bool {
+    let offset =
+        |wall_time: WallTime, fleet_time: FleetTime| i128::from(wall_time.as_ms()) - i128::from(fleet_time.as_ms());
+    let difference = offset(wall_time, fleet_time) - offset(recorded.wall_time, recorded.at);
     difference.unsigned_abs() > u128::from(DRIFT_MAX_MS)
 }
 
@@ -107,13 +109,13 @@ mod tests {
 
     #[test]
     fn a_stable_offset_is_not_recorded_again() {
-        let recorded = Downtime { total_ms: 0, wall_ms: 1_000_000, at_ms: 5_000 };
+        let recorded = Downtime { total_ms: 0, wall_time: WallTime::from_ms(1_000_000), at: FleetTime::from_ms(5_000) };
         // The arguments are fleet time and wall time. The recorded offset is 995 000 ms, with a tolerance of 1 000 ms.
-        assert!(!has_drifted(recorded, 5_000, 1_000_000));
-        assert!(!has_drifted(recorded, 9_005_000, 10_000_900));
-        assert!(has_drifted(recorded, 5_000, 1_001_001));
-        assert!(has_drifted(recorded, 7_000, 1_000_000));
-        assert!(has_drifted(recorded, 5_000, 0));
-        assert!(has_drifted(Downtime::default(), 5_000, 1_000_000));
+        assert!(!has_drifted(recorded, FleetTime::from_ms(5_000), WallTime::from_ms(1_000_000)));
+        assert!(!has_drifted(recorded, FleetTime::from_ms(9_005_000), WallTime::from_ms(10_000_900)));
+        assert!(has_drifted(recorded, FleetTime::from_ms(5_000), WallTime::from_ms(1_001_001)));
+        assert!(has_drifted(recorded, FleetTime::from_ms(7_000), WallTime::from_ms(1_000_000)));
+        assert!(has_drifted(recorded, FleetTime::from_ms(5_000), WallTime::ZERO));
+        assert!(has_drifted(Downtime::default(), FleetTime::from_ms(5_000), WallTime::from_ms(1_000_000)));
     }
 }

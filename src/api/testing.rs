@@ -25,8 +25,8 @@ use ampora_raft::records::{
     Transport,
 };
 use ampora_raft::rows::{Row, RowKey};
-use ampora_raft::time::DeadlineTime;
 use ampora_storage::history::query::Query;
+use ampora_time::{BootTime, DeadlineTime, FleetTime, WallTime};
 use axum::Router;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -44,7 +44,7 @@ use crate::http::backend::{
 use crate::http::settings::Settings;
 
 /// The wall time at which every test starts.
-pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
+pub(crate) const WALL_TIME: WallTime = WallTime::from_ms(1_700_000_000_000);
 /// The capabilities of test agents: remote configuration, restart, health and status reports.
 pub(crate) const CAPABILITIES: u64 = 0x1 | 0x2 | 0x4 | 0x400 | 0x800 | 0x1000;
 
@@ -75,7 +75,7 @@ pub(crate) struct MemoryBackend {
 impl MemoryState {
     fn apply(&mut self, origin: Origin, proposal: Proposal) -> Committed {
         self.index += 1;
-        let entry = Entry { time_ms: self.now.fleet_ms, wall_ms: self.now.wall_ms, origin, proposal };
+        let entry = Entry { fleet_time: self.now.fleet_time, wall_time: self.now.wall_time, origin, proposal };
         let applied = self.fleet.apply(self.index, &entry);
         for journal in &self.journals {
             journal.record(self.index, &applied.effects);
@@ -182,11 +182,11 @@ impl Backend for MemoryBackend {
 
     fn fleet_at(
         &self,
-        at_ms: u64,
+        at: WallTime,
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
-        let result = self.state.lock().history.fleet_at(at_ms, after, limit);
+        let result = self.state.lock().history.fleet_at(at, after, limit);
         Box::pin(std::future::ready(result))
     }
 
@@ -255,7 +255,8 @@ impl TestApp {
 
     pub(crate) fn with(settings: Settings) -> TestApp {
         let memory = Arc::new(MemoryBackend::default());
-        memory.state.lock().now = Now { boot_ms: 1_000, wall_ms: WALL_MS, fleet_ms: 5_000 };
+        memory.state.lock().now =
+            Now { boot_time: BootTime::from_ms(1_000), wall_time: WALL_TIME, fleet_time: FleetTime::from_ms(5_000) };
         let app = TestApp::with_backend(&memory, settings);
         app.apply(Proposal::Initialize(Initialize { lineage: 0xa1 }));
         app.apply(Proposal::RegisterNode(RegisterNode {
@@ -278,9 +279,9 @@ impl TestApp {
                 name: Arc::from(name),
                 role,
                 hash: Sha256::digest(format!("amp_{name}")).into(),
-                created_ms: WALL_MS,
+                created_at: WALL_TIME,
                 expires_at,
-                expires_wall_ms: None,
+                expires_at_wall: None,
                 created_by: None,
             },
         }));
@@ -336,7 +337,7 @@ impl TestApp {
                 ..AgentUpdate::default()
             },
         );
-        self.set_presence(uid, Presence { transport: Transport::WebSocket, last_seen_ms: WALL_MS + 5 });
+        self.set_presence(uid, Presence { transport: Transport::WebSocket, last_seen: WALL_TIME + 5 });
         uid
     }
 

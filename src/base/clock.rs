@@ -1,9 +1,9 @@
 //! The system clocks. Other modules never read a clock directly: they take the time as an argument or use
-//! `ampora_raft::time::Clock`.
+//! `ampora_time::Clock`.
 
 use std::time::Duration;
 
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock, WallTime};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The clocks of the operating system.
@@ -26,15 +26,15 @@ impl SystemClock {
 }
 
 impl Clock for SystemClock {
-    fn boot_ms(&self) -> u64 {
-        read_ms(ClockId::Boottime)
+    fn boot_time(&self) -> BootTime {
+        BootTime::from_ms(read_ms(ClockId::Boottime))
     }
 
-    fn wall_ms(&self) -> u64 {
+    fn wall_time(&self) -> WallTime {
         // Use the standard library because, unlike rustix, it calls libc. Tests can then shift this clock with
         // libfaketime.
         let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(since_epoch.as_millis()).map_or(WallTime::MAX, WallTime::from_ms)
     }
 }
 
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn boot_time_does_not_run_backwards() {
-        let first = SystemClock.boot_ms();
-        assert!(SystemClock.boot_ms() >= first && first > 0);
+        let first = SystemClock.boot_time();
+        assert!(SystemClock.boot_time() >= first && first > BootTime::ZERO);
     }
 }

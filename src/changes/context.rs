@@ -7,6 +7,7 @@ use ampora_raft::ids::{BodyHash, ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Entry, Origin, Proposal};
 use ampora_rest::changes::{ChangeQuery, WouldChange};
+use ampora_time::{FleetTime, WallTime};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
@@ -36,9 +37,9 @@ pub struct ChangeContext<'a> {
     /// The origin of the entries that are tried.
     pub origin: Origin,
     /// The fleet time of those entries.
-    pub fleet_ms: u64,
+    pub fleet_time: FleetTime,
     /// Their wall time.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
 }
 
 /// The checks that a request asks for or waives.
@@ -113,8 +114,8 @@ impl ChangeContext<'_> {
     pub fn apply_to_copy(&self, view: &View, proposal: &Proposal) -> Result<(View, Outcome), ChangeError> {
         let mut copy = view.clone();
         let entry = Entry {
-            time_ms: self.fleet_ms,
-            wall_ms: self.wall_ms,
+            fleet_time: self.fleet_time,
+            wall_time: self.wall_time,
             origin: self.origin.clone(),
             proposal: proposal.clone(),
         };

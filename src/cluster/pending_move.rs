@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::bootstrap::member_endpoints;
@@ -47,7 +48,8 @@ pub struct PendingMove {
     cluster_id: u128,
     members: Vec<StoredMember>,
     /// The wall-clock time of the join. It becomes part of the name of the archive directory.
-    noted_ms: u64,
+    #[serde(rename = "noted_ms")]
+    noted_at: WallTime,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,14 +62,14 @@ struct StoredMember {
 impl PendingMove {
     /// Creates a pending move from the response to a join request.
     #[must_use]
-    pub fn new(joined: &JoinAccepted, joining_node: &JoiningNode, wall_ms: u64) -> Self {
+    pub fn new(joined: &JoinAccepted, joining_node: &JoiningNode, wall_time: WallTime) -> Self {
         let entries = member_endpoints(joined, joining_node).into_iter();
         let members = entries.map(|(node, endpoint)| StoredMember {
             node_id: node.0,
             address: endpoint.address,
             key: endpoint.key,
         });
-        Self { node_id: joined.node.0, cluster_id: joined.cluster_id, members: members.collect(), noted_ms: wall_ms }
+        Self { node_id: joined.node.0, cluster_id: joined.cluster_id, members: members.collect(), noted_at: wall_time }
     }
 
     /// Saves the move for the next start.
@@ -95,7 +97,7 @@ impl PendingMove {
             return Ok(None);
         }
         let pending: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
-        let archive_dir = data_dir.join(format!("set-aside-{}", pending.noted_ms));
+        let archive_dir = data_dir.join(format!("set-aside-{}", pending.noted_at.as_ms()));
         let archive_exists = archive_dir.is_dir();
         if !archive_exists {
             std::fs::create_dir(&archive_dir)?;
@@ -175,7 +177,7 @@ mod tests {
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &joining_node(), 5).save(dir.path()).unwrap();
+        PendingMove::new(&joined(), &joining_node(), WallTime::from_ms(5)).save(dir.path()).unwrap();
         let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
         assert_eq!(std::fs::read(archive_dir.join("store/rows")).unwrap(), b"old");
         assert!(path_exists(&archive_dir.join("identity.json")));
@@ -191,7 +193,7 @@ mod tests {
     #[test]
     fn an_interrupted_move_is_finished_at_the_next_start() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &joining_node(), 5).save(dir.path()).unwrap();
+        PendingMove::new(&joined(), &joining_node(), WallTime::from_ms(5)).save(dir.path()).unwrap();
         let saved_move = std::fs::read(dir.path().join(MOVE_FILE)).unwrap();
         let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
         // Simulate a crash after the new identity was written, but before the file was removed.

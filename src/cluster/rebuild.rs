@@ -12,6 +12,7 @@ use std::time::Duration;
 use ampora_raft::consensus::{PeerNetwork, ProposeError, RaftRequest};
 use ampora_raft::ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::peering::Peering;
@@ -42,15 +43,16 @@ const ROUNDS_PER_WARNING: u32 = 40;
 #[derive(Debug, Serialize, Deserialize)]
 struct RebuildMarker {
     /// The wall-clock time at which the rebuild was scheduled. It becomes part of the name of the old store.
-    noted_ms: u64,
+    #[serde(rename = "noted_ms")]
+    noted_at: WallTime,
 }
 
 /// Schedules a rebuild for the next start.
 ///
 /// # Errors
 /// Fails if the marker file cannot be written.
-pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
-    let marker = RebuildMarker { noted_ms: wall_ms };
+pub fn schedule(data_dir: &Path, wall_time: WallTime) -> io::Result<()> {
+    let marker = RebuildMarker { noted_at: wall_time };
     let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
     replace_file(&data_dir.join(SCHEDULED_FILE), &bytes)
 }
@@ -71,7 +73,7 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
-    let name = format!("{ASIDE_PREFIX}{}", marker.noted_ms);
+    let name = format!("{ASIDE_PREFIX}{}", marker.noted_at.as_ms());
     let (from, to) = (data_dir.join(STORE_DIR), data_dir.join(&name));
     // If the target exists, the old store was moved before a crash. Any store at `from` is then new, and can stay
     // because the node has not acknowledged any entries with it.
@@ -181,7 +183,7 @@ mod tests {
         let dir = dir.path();
         create_store(dir, "old");
         assert_eq!(set_aside(dir).unwrap(), None, "no rebuild is scheduled");
-        schedule(dir, 5).unwrap();
+        schedule(dir, WallTime::from_ms(5)).unwrap();
         let aside = set_aside(dir).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
         assert!(!dir.join(STORE_DIR).try_exists().unwrap());
@@ -195,9 +197,9 @@ mod tests {
     fn only_the_last_store_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        for noted_ms in [5, 6] {
+        for noted_at in [5, 6].map(WallTime::from_ms) {
             create_store(dir, "old");
-            schedule(dir, noted_ms).unwrap();
+            schedule(dir, noted_at).unwrap();
             set_aside(dir).unwrap();
         }
         let entries = std::fs::read_dir(dir).unwrap();

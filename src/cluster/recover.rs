@@ -18,6 +18,7 @@ use ampora_storage::backup::Header;
 use ampora_storage::replay::ReplayedStore;
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{Store, StoreOptions, check_version, is_in_use};
+use ampora_time::WallTime;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::join_all;
 
@@ -106,25 +107,25 @@ impl StoppedNode {
     ///
     /// # Errors
     /// Fails if the store cannot be read or the file cannot be written.
-    pub fn save(&self, file: &File, wall_ms: u64) -> io::Result<()> {
-        self.export("offline".to_owned(), file, wall_ms)
+    pub fn save(&self, file: &File, wall_time: WallTime) -> io::Result<()> {
+        self.export("offline".to_owned(), file, wall_time)
     }
 
-    fn export(&self, id: String, file: &File, wall_ms: u64) -> io::Result<()> {
+    fn export(&self, id: String, file: &File, wall_time: WallTime) -> io::Result<()> {
         let state = &self.state;
-        state.export(&Header::new(id, &state.fleet, state.end.index, self.node, wall_ms), file)
+        state.export(&Header::new(id, &state.fleet, state.end.index, self.node, wall_time), file)
     }
 
     /// Founds a new cluster, identified by `lineage`. Returns the directory that holds the previous state.
     ///
     /// # Errors
     /// Fails if the disk is too full or cannot be written. The node then has either its old state or the new one.
-    pub fn recover(self, lineage: u128, wall_ms: u64) -> anyhow::Result<PathBuf> {
+    pub fn recover(self, lineage: u128, wall_time: WallTime) -> anyhow::Result<PathBuf> {
         let building_dir = self.data_dir.join(BUILDING_DIR);
         if building_dir.try_exists()? {
             fs::remove_dir_all(&building_dir)?;
         }
-        if let Err(error) = self.build(&building_dir, lineage, wall_ms) {
+        if let Err(error) = self.build(&building_dir, lineage, wall_time) {
             drop(fs::remove_dir_all(&building_dir));
             return Err(error);
         }
@@ -134,7 +135,7 @@ impl StoppedNode {
     }
 
     /// Writes the data directory of the new cluster.
-    fn build(&self, building_dir: &Path, lineage: u128, wall_ms: u64) -> anyhow::Result<()> {
+    fn build(&self, building_dir: &Path, lineage: u128, wall_time: WallTime) -> anyhow::Result<()> {
         let (node, end) = (self.node, &self.state.end);
         let members = self.state.fleet.peers().map(|peer| peer.id.0);
         let removed = Vec::from_iter(members.filter(|id| *id != node.0));
@@ -142,9 +143,9 @@ impl StoppedNode {
         let source =
             format!("node {node} at index {} ({} unconfirmed) without nodes {removed:?}", end.index, end.unconfirmed);
         let mut backup = tempfile::tempfile_in(&self.data_dir)?;
-        self.export(source, &backup, wall_ms)?;
+        self.export(source, &backup, wall_time)?;
         io::Seek::rewind(&mut backup)?;
-        let cluster = NewCluster { node, lineage, wall_ms, is_survivor: true };
+        let cluster = NewCluster { node, lineage, wall_time, is_survivor: true };
         VerifiedBackup::read(backup)?.restore(building_dir, cluster, &StoreOptions::default())?.finish()?;
         fs::create_dir(building_dir.join(PREVIOUS_DIR))?;
         NodeIdentity { node, cluster: Some(lineage) }.write(building_dir)?;

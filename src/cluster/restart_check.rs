@@ -11,7 +11,7 @@ use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::{MemberState, PeerNetwork, RaftRequest};
 use ampora_raft::ids::NodeId;
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use futures_util::future::join_all;
 
 use super::join::hello_request;
@@ -97,7 +97,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     if others.is_empty() {
         return RestartCheck::Resume;
     }
-    let start_ms = clock.boot_ms();
+    let started_at = clock.boot_time();
     // A mutant is a deliberate bug that tests enable to prove that they detect it.
     let mut is_duplicate_ruled_out = mutants::is_active(Mutant::CopyAccepted);
     loop {
@@ -110,7 +110,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
             }
             is_duplicate_ruled_out = state.is_live;
         }
-        let waited = Duration::from_millis(clock.boot_ms().saturating_sub(start_ms));
+        let waited = Duration::from_millis(clock.boot_time().ms_since(started_at));
         if let Some(decision) = decide(last_index, &states, waited) {
             let has_lost_entries = states.iter().any(|state| state.confirmed_index > last_index);
             if has_lost_entries && decision == RestartCheck::Resume {
@@ -173,23 +173,23 @@ fn is_inconclusive(error: &io::Error) -> bool {
 
 /// Returns whether another process renews the lease of this node.
 async fn is_lease_being_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
-    let (mut previous_end_ms, mut renewals) = (None, 0);
+    let (mut previous_end, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS_MAX {
         let states = query_members(network, others).await;
         let with_leader = states.iter().filter(|state| state.has_leader);
-        let Some(state) = with_leader.max_by_key(|state| state.lease_ends_ms) else {
+        let Some(state) = with_leader.max_by_key(|state| state.lease_ends_at) else {
             return false;
         };
         if !state.is_live {
             return false;
         }
-        if previous_end_ms.is_some_and(|end_ms| end_ms < state.lease_ends_ms) {
+        if previous_end.is_some_and(|end| end < state.lease_ends_at) {
             renewals += 1;
         }
         if renewals >= RENEWALS_MIN {
             return true;
         }
-        previous_end_ms = Some(state.lease_ends_ms);
+        previous_end = Some(state.lease_ends_at);
         tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
     }
     false

@@ -7,10 +7,10 @@ use std::path::Path;
 use ampora_base::entropy;
 use ampora_raft::ids::NodeId;
 use ampora_raft::rows::Row;
-use ampora_raft::time::Clock;
 use ampora_storage::backup::{BackupError, Header, Reader, Summary};
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
+use ampora_time::Clock;
 
 use crate::identity::{FOUNDER_ID, IdentityError, NodeIdentity};
 
@@ -65,7 +65,7 @@ pub fn restore(
     let new_cluster = NewCluster {
         node: choose_node_id(&file, configured_id)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
-        wall_ms: clock.wall_ms(),
+        wall_time: clock.wall_time(),
         is_survivor: false,
     };
     let summary = verified.summary().clone();

@@ -13,7 +13,7 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
 use ampora_raft::records::{JoinToken, MemberRole};
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use futures_util::future::join_all;
 
 use super::join::{self, JoinError, JoiningNode};
@@ -176,8 +176,8 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
         hash,
         uses: 1,
-        expires_at: fleet.deadline_time(consensus.fleet_time_ms()) + TOKEN_TTL_MS,
-        created_ms: SystemClock.wall_ms(),
+        expires_at: fleet.deadline_time(consensus.fleet_time()) + TOKEN_TTL_MS,
+        created_at: SystemClock.wall_time(),
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };

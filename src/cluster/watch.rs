@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::Consensus;
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use tokio_util::sync::CancellationToken;
 
 use super::quorum::explain_no_leader;
@@ -28,23 +28,23 @@ enum QuorumEvent {
 /// Tracks a period without a quorum.
 #[derive(Clone, Copy, Debug, Default)]
 struct QuorumLoss {
-    since_ms: Option<u64>,
+    since: Option<BootTime>,
     is_logged: bool,
 }
 
 impl QuorumLoss {
     /// Records whether there is a quorum now, and returns the event to log, if any.
-    fn observe(&mut self, has_quorum: bool, now_ms: u64) -> Option<QuorumEvent> {
-        let since_ms = match self.since_ms {
+    fn observe(&mut self, has_quorum: bool, now: BootTime) -> Option<QuorumEvent> {
+        let since = match self.since {
             None if has_quorum => return None,
-            since_ms => since_ms.unwrap_or(now_ms),
+            since => since.unwrap_or(now),
         };
-        let duration = Duration::from_millis(now_ms.saturating_sub(since_ms));
+        let duration = Duration::from_millis(now.ms_since(since));
         if has_quorum {
             let ended = std::mem::take(self);
             return ended.is_logged.then_some(QuorumEvent::Restored(duration));
         }
-        self.since_ms = Some(since_ms);
+        self.since = Some(since);
         if self.is_logged || duration < LOG_THRESHOLD {
             return None;
         }
@@ -64,7 +64,7 @@ pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: Cancellation
             () = stop.cancelled() => return,
         }
         let status = consensus.status();
-        match loss.observe(status.quorum, SystemClock.boot_ms()) {
+        match loss.observe(status.quorum, SystemClock.boot_time()) {
             Some(QuorumEvent::Lost) => tracing::warn!(
                 "the cluster accepts no changes: {}; agents that are connected stay connected",
                 explain_no_leader(&status, &peers.unreachable())
@@ -84,13 +84,14 @@ mod tests {
     #[test]
     fn a_loss_is_logged_once_and_an_election_is_not() {
         let mut loss = QuorumLoss::default();
-        assert_eq!(loss.observe(true, 0), None);
-        assert_eq!(loss.observe(false, 1_000), None);
-        assert_eq!(loss.observe(true, 3_000), None);
-        let events: Vec<_> = (4..60).filter_map(|second| loss.observe(false, second * 1_000)).collect();
+        assert_eq!(loss.observe(true, BootTime::ZERO), None);
+        assert_eq!(loss.observe(false, BootTime::from_ms(1_000)), None);
+        assert_eq!(loss.observe(true, BootTime::from_ms(3_000)), None);
+        let events: Vec<_> =
+            (4..60).filter_map(|second| loss.observe(false, BootTime::from_ms(second * 1_000))).collect();
         assert_eq!(events, [QuorumEvent::Lost]);
-        let restored = loss.observe(true, 64_000);
+        let restored = loss.observe(true, BootTime::from_ms(64_000));
         assert_eq!(restored, Some(QuorumEvent::Restored(Duration::from_secs(60))));
-        assert_eq!(loss.observe(true, 65_000), None);
+        assert_eq!(loss.observe(true, BootTime::from_ms(65_000)), None);
     }
 }

@@ -165,7 +165,7 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
         AgentEvent::Packages(body) => serialize_redacted(reported::packages(body.to_vec()).ok()),
     };
     let event = Event {
-        at_ms: pending.at_ms,
+        at: pending.at,
         agent: pending.agent,
         fence: pending.fence,
         kind: pending.event.kind(),

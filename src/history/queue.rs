@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ampora_base::telemetry::history::DropReason;
 use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_time::WallTime;
 use parking_lot::{Condvar, Mutex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -29,8 +30,8 @@ const EVENT_OVERHEAD_BYTES: usize = 256;
 /// An event that is waiting to be written.
 #[derive(Clone, Debug)]
 pub struct PendingEvent {
-    /// Wall time in milliseconds since 1970.
-    pub at_ms: u64,
+    /// The time of the event.
+    pub at: WallTime,
     /// The agent.
     pub agent: InstanceUid,
     /// The fence of the agent's session: a number that grows each time a node takes ownership of the agent.
@@ -206,7 +207,12 @@ mod tests {
     }
 
     fn pending(bytes: usize) -> PendingEvent {
-        PendingEvent { at_ms: 1, agent: InstanceUid::from_u128(1), fence: Fence(1), event: health(bytes) }
+        PendingEvent {
+            at: WallTime::from_ms(1),
+            agent: InstanceUid::from_u128(1),
+            fence: Fence(1),
+            event: health(bytes),
+        }
     }
 
     #[test]

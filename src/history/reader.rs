@@ -14,6 +14,7 @@ use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::history::query::{AgentSnapshot, PartialPage, Query};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::read;
+use ampora_time::WallTime;
 use futures_util::future::join_all;
 
 use super::postgres::PostgresHandle;
@@ -185,13 +186,13 @@ impl HistoryReader {
         Some(result.map(|(items, is_fresh)| (PartialPage::new(items, limit), is_fresh)))
     }
 
-    /// Reads a page of the fleet as it was at `at_ms`.
+    /// Reads a page of the fleet as it was at `at`.
     ///
     /// # Errors
     /// Fails if Postgres is not configured or does not answer.
     pub async fn fleet_at(
         &self,
-        at_ms: u64,
+        at: WallTime,
         after: Option<InstanceUid>,
         limit: u16,
     ) -> Result<FleetSnapshot, HistoryError> {
@@ -201,7 +202,7 @@ impl HistoryReader {
         };
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
-            let found = read::fleet_at(&mut reader.connection, at_ms, after, limit).await?;
+            let found = read::fleet_at(&mut reader.connection, at, after, limit).await?;
             Ok((found, reader.is_fresh))
         };
         let ((agents, next), complete) = with_timeout(lookup).await.map_err(HistoryError::Unavailable)?;

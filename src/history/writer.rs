@@ -12,8 +12,8 @@ use std::time::Duration;
 use ampora_base::telemetry::history::{self as history_metrics, DropReason};
 use ampora_base::telemetry::names;
 use ampora_raft::ids::BodyHash;
-use ampora_raft::time::Clock;
 use ampora_storage::history::event::{Document, Event};
+use ampora_time::{BootTime, Clock, WallTime};
 use tokio::sync::watch;
 
 use super::event;
@@ -54,11 +54,11 @@ pub trait EventSink: Send + Sync + 'static {
     /// Whether the sink exceeds its size limit.
     fn is_full(&self) -> bool;
 
-    /// Removes some events that are expired at `wall_ms` or exceed the size limit.
+    /// Removes some events that are expired at `wall_time` or exceed the size limit.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    fn trim(&self, wall_ms: u64) -> io::Result<TrimResult>;
+    fn trim(&self, wall_time: WallTime) -> io::Result<TrimResult>;
 
     /// Returns the approximate size on disk.
     fn bytes(&self) -> u64;
@@ -116,9 +116,9 @@ struct HistoryWriter {
     flushed: watch::Sender<u64>,
     /// Wall time and boot time at startup. Trimming derives the time from them, so that a forward jump of the wall
     /// clock does not expire events.
-    started_ms: (u64, u64),
+    started_at: (WallTime, BootTime),
     /// Boot time of the next trim.
-    next_trim_ms: u64,
+    next_trim_at: BootTime,
     /// The number of events passed to the spool since the last flush.
     unflushed_events: u64,
     /// Whether an append has succeeded since the last flush.
@@ -133,8 +133,8 @@ impl HistoryWriter {
         let writer = Self {
             queue,
             sink,
-            started_ms: (clock.wall_ms(), clock.boot_ms()),
-            next_trim_ms: clock.boot_ms() + TRIM_PERIOD_MS,
+            started_at: (clock.wall_time(), clock.boot_time()),
+            next_trim_at: clock.boot_time() + TRIM_PERIOD_MS,
             clock,
             flushed,
             unflushed_events: 0,
@@ -152,9 +152,9 @@ impl HistoryWriter {
             if !events.is_empty() {
                 self.write(&events);
             }
-            let now_ms = self.clock.boot_ms();
-            if now_ms >= self.next_trim_ms {
-                self.next_trim_ms = now_ms + TRIM_PERIOD_MS;
+            let now = self.clock.boot_time();
+            if now >= self.next_trim_at {
+                self.next_trim_at = now + TRIM_PERIOD_MS;
                 self.trim();
             }
         }
@@ -208,11 +208,11 @@ impl HistoryWriter {
     }
 
     fn trim(&mut self) {
-        let (start_wall_ms, start_boot_ms) = self.started_ms;
-        let elapsed_ms = self.clock.boot_ms().saturating_sub(start_boot_ms);
-        let wall_ms = self.clock.wall_ms().min(start_wall_ms.saturating_add(elapsed_ms));
+        let (start_wall_time, start_boot_time) = self.started_at;
+        let elapsed_ms = self.clock.boot_time().ms_since(start_boot_time);
+        let wall_time = self.clock.wall_time().min(start_wall_time + elapsed_ms);
         for step in 1..=TRIM_STEPS_MAX {
-            match self.sink.trim(wall_ms) {
+            match self.sink.trim(wall_time) {
                 Ok(trimmed) => {
                     DropReason::Collapsed.count(trimmed.collapsed);
                     DropReason::SpoolFull.count(trimmed.dropped);

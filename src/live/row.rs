@@ -37,7 +37,7 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
         },
         group: agent.assignment.group.clone(),
         labels: BTreeMap::new(),
-        last_change: rfc3339(agent.record.last_change_ms),
+        last_change: rfc3339(agent.record.last_change),
         last_seen: None,
         matches: None,
         region: None,

@@ -4,6 +4,7 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ReleaseReason, Session};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
+use ampora_time::{FleetTime, WallTime};
 use ampora_view::confirmed::{accepts_config, is_confirmed};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
@@ -13,9 +14,9 @@ const RECONNECT_GRACE_MS: u64 = 30_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StateContext {
     /// The current fleet time.
-    pub fleet_ms: u64,
-    /// The current wall time, in milliseconds since the Unix epoch.
-    pub wall_ms: u64,
+    pub fleet_time: FleetTime,
+    /// The current wall time.
+    pub wall_time: WallTime,
     /// The duration of a node's liveness lease.
     pub ttl_ms: u64,
     /// This node's ID while it is starting. Its sessions are then ignored, because those of its previous process look
@@ -49,15 +50,15 @@ impl StateContext {
         let Some(session) = record.session else {
             let released = record.released()?;
             let is_drained = released.reason == ReleaseReason::Drained;
-            return is_drained.then(|| self.fleet_ms.saturating_sub(released.at_ms));
+            return is_drained.then(|| self.fleet_time.ms_since(released.at));
         };
         let node = fleet.node(session.node)?;
         if node.epoch > session.epoch {
             // The node has restarted. Only the wall time of its registration is recorded.
-            return Some(self.wall_ms.saturating_sub(node.registered_ms));
+            return Some(self.wall_time.ms_since(node.registered_at));
         }
-        let lost_ms = fleet.liveness(node.id).and_then(|lease| lease.lost_ms);
-        Some(lost_ms.map_or(0, |lost_ms| self.fleet_ms.saturating_sub(lost_ms)))
+        let lost_at = fleet.liveness(node.id).and_then(|lease| lease.lost_at);
+        Some(lost_at.map_or(0, |lost_at| self.fleet_time.ms_since(lost_at)))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_rest::summary::TrendPoint;
+use ampora_time::WallTime;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_KEPT: u64 = 24 * 60;
@@ -27,8 +28,8 @@ pub struct Trend(BTreeMap<u64, HealthSample>);
 
 impl Trend {
     /// Keeps `sample` as the last one of its minute, and forgets the samples that are older than a day.
-    pub fn record(&mut self, wall_ms: u64, sample: HealthSample) {
-        let now_minute = wall_ms / MINUTE_MS;
+    pub fn record(&mut self, wall_time: WallTime, sample: HealthSample) {
+        let now_minute = wall_time.as_ms() / MINUTE_MS;
         if self.0.insert(now_minute, sample).is_none() {
             // Remove expired samples, and samples from the future, which exist if the clock was set back.
             self.0.retain(|minute, _| *minute <= now_minute && now_minute - minute < MINUTES_KEPT);
@@ -43,7 +44,7 @@ impl Trend {
         let points = samples.chunk_by(|a, b| a.0 / period_minutes == b.0 / period_minutes).filter_map(|period| {
             let (minute, worst) = period.iter().max_by_key(|(_, sample)| sample.unhealthy + sample.disconnected)?;
             Some(TrendPoint {
-                at: rfc3339(*minute / period_minutes * period_minutes * MINUTE_MS),
+                at: rfc3339(WallTime::from_ms(*minute / period_minutes * period_minutes * MINUTE_MS)),
                 healthy: worst.healthy,
                 unhealthy: worst.unhealthy,
                 disconnected: worst.disconnected,
@@ -62,7 +63,8 @@ mod tests {
         let mut trend = Trend::default();
         for minute in 0..2 * MINUTES_KEPT {
             let unhealthy = usize::from(minute % MINUTES_KEPT == 20);
-            trend.record(minute * MINUTE_MS, HealthSample { healthy: 9, unhealthy, disconnected: 0 });
+            trend
+                .record(WallTime::from_ms(minute * MINUTE_MS), HealthSample { healthy: 9, unhealthy, disconnected: 0 });
         }
         let points = trend.points();
         assert_eq!(points.len(), 96);

@@ -27,10 +27,10 @@ use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole};
 use ampora_raft::rows::{Row, RowKey};
-use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::history::query::Query;
 use ampora_storage::store::Store;
+use ampora_time::{Clock, WallTime};
 use ampora_view::reported;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -225,7 +225,7 @@ impl NodeBackend {
             | JoinError::Key(_)
             | JoinError::OtherCluster { .. } => ClusterError::Refused(error_chain(&error)),
         })?;
-        let pending_move = PendingMove::new(&joined, &joining_node, parts.clock.wall_ms());
+        let pending_move = PendingMove::new(&joined, &joining_node, parts.clock.wall_time());
         let saved = pending_move.save(&parts.config.node.data_dir);
         saved.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
         self.joined_other_cluster.cancel();
@@ -279,7 +279,7 @@ impl Backend for NodeBackend {
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
-                        let last_seen = LastSeen { last_seen_ms: seen.seen_wall_ms };
+                        let last_seen = LastSeen { last_seen: seen.seen_at };
                         (uid, last_seen)
                     })
                 })
@@ -344,24 +344,24 @@ impl Backend for NodeBackend {
 
     fn fleet_at(
         &self,
-        at_ms: u64,
+        at: WallTime,
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
-        async move { self.reader()?.fleet_at(at_ms, after, limit).await }.boxed()
+        async move { self.reader()?.fleet_at(at, after, limit).await }.boxed()
     }
 
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let server = self.server.get()?;
         let presence = server.presence(uid)?;
-        Some(Presence { transport: presence.transport, last_seen_ms: presence.seen_wall_ms })
+        Some(Presence { transport: presence.transport, last_seen: presence.seen_at })
     }
 
     fn now(&self) -> Now {
         Now {
-            boot_ms: self.parts.clock.boot_ms(),
-            wall_ms: self.parts.clock.wall_ms(),
-            fleet_ms: self.consensus().fleet_time_ms(),
+            boot_time: self.parts.clock.boot_time(),
+            wall_time: self.parts.clock.wall_time(),
+            fleet_time: self.consensus().fleet_time(),
         }
     }
 
@@ -370,7 +370,7 @@ impl Backend for NodeBackend {
     }
 
     fn health(&self) -> NodeHealth {
-        let certificates = self.parts.certificates.date_problems(self.parts.clock.wall_ms());
+        let certificates = self.parts.certificates.date_problems(self.parts.clock.wall_time());
         health::of(
             (&self.consensus().status(), &self.unreachable()),
             &self.parts.store.disk(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::{Consensus, ProposeError};
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -73,18 +73,18 @@ pub(super) async fn wait_until_caught_up(consensus: &Consensus, lag: &LagStatus)
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LagTimer {
     committed: u64,
-    seen_ms: u64,
+    seen_at: BootTime,
 }
 
 impl LagTimer {
     /// Returns how many milliseconds the stored commit index has been waiting to be applied. If that index has been
     /// applied, replaces it with `committed` and returns 0.
-    fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
+    fn observe(&mut self, now: BootTime, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
-            *self = Self { committed, seen_ms: now_ms };
+            *self = Self { committed, seen_at: now };
             return 0;
         }
-        now_ms.saturating_sub(self.seen_ms)
+        now.ms_since(self.seen_at)
     }
 }
 
@@ -92,7 +92,7 @@ impl LagTimer {
 pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut timer = LagTimer { committed: 0, seen_ms: 0 };
+    let mut timer = LagTimer { committed: 0, seen_at: BootTime::ZERO };
     loop {
         let committed = tokio::select! {
             committed = async { tick.tick().await; consensus.committed_index().await } => committed,
@@ -102,7 +102,7 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
             continue;
         };
         let applied = consensus.view().applied_index;
-        let lag_ms = timer.observe(SystemClock.boot_ms(), committed, applied);
+        let lag_ms = timer.observe(SystemClock.boot_time(), committed, applied);
         let was_behind = lag.reason().is_some();
         if lag_ms <= LAG_MAX_MS {
             if was_behind && lag_ms == 0 {
@@ -125,14 +125,18 @@ mod tests {
 
     #[test]
     fn a_stalled_node_lags_and_a_busy_one_does_not() {
-        let mut timer = LagTimer { committed: 0, seen_ms: 0 };
+        let mut timer = LagTimer { committed: 0, seen_at: BootTime::ZERO };
         // The arguments are the time in milliseconds, the commit index and the applied index.
-        assert_eq!(timer.observe(1_000, 50, 40), 0);
-        assert_eq!(timer.observe(2_000, 90, 60), 0, "there is no lag, because index 50 has been applied");
+        assert_eq!(timer.observe(BootTime::from_ms(1_000), 50, 40), 0);
+        assert_eq!(
+            timer.observe(BootTime::from_ms(2_000), 90, 60),
+            0,
+            "there is no lag, because index 50 has been applied"
+        );
         // Index 90 was first seen at 2 000 ms, and is not applied until 13 000 ms.
-        assert_eq!(timer.observe(7_000, 200, 80), 5_000);
-        assert_eq!(timer.observe(12_000, 300, 89), 10_000);
-        assert_eq!(timer.observe(13_000, 400, 90), 0);
-        assert_eq!(timer.observe(43_001, 400, 90), 30_001);
+        assert_eq!(timer.observe(BootTime::from_ms(7_000), 200, 80), 5_000);
+        assert_eq!(timer.observe(BootTime::from_ms(12_000), 300, 89), 10_000);
+        assert_eq!(timer.observe(BootTime::from_ms(13_000), 400, 90), 0);
+        assert_eq!(timer.observe(BootTime::from_ms(43_001), 400, 90), 30_001);
     }
 }

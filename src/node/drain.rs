@@ -102,7 +102,7 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
         tracing::warn!("leadership and leases could not be handed over in time");
     }
     tasks.opamp.stop();
-    let began_ms = server.clock.boot_ms();
+    let began_at = server.clock.boot_time();
     let socket_time = time_limit.mul_f64(SOCKET_TIME_SHARE);
     if !tasks.opamp.finished(socket_time).await {
         tracing::warn!(left = tasks.opamp.running_count(), "sockets did not close in time");
@@ -126,7 +126,7 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
     // No more agent events can occur.
     server.history.close();
     // The history gets half of `step_time`, plus half of any time that closing the sockets did not use.
-    let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
+    let used = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
     let unused = socket_time.saturating_sub(used);
     let writing_history = tokio::time::timeout((step_time + unused) / 2, async {
         server.history.wait_for_writer().await;

@@ -17,10 +17,10 @@ use ampora_history::queue::HistoryQueue;
 use ampora_history::reader::HistoryReader;
 use ampora_history::writer::{self, EventSink, FlushWatch, TrimResult};
 use ampora_raft::ids::NodeId;
-use ampora_raft::time::Clock;
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, StreamId};
 use ampora_storage::history::spool::{DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
+use ampora_time::{Clock, WallTime};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -143,9 +143,9 @@ impl EventSink for SpoolSink {
         self.spool.disk_bytes() > self.rules.bytes_max
     }
 
-    fn trim(&self, wall_ms: u64) -> io::Result<TrimResult> {
+    fn trim(&self, wall_time: WallTime) -> io::Result<TrimResult> {
         if let Some(age_max_ms) = self.rules.age_max_ms {
-            match self.spool.expire(wall_ms.saturating_sub(age_max_ms)) {
+            match self.spool.expire(wall_time - age_max_ms) {
                 Ok(expired) if expired.more => {
                     return Ok(TrimResult { more: true, ..TrimResult::default() });
                 }
@@ -181,7 +181,7 @@ mod tests {
 
     fn event(at_ms: u64, agent: u128) -> Event {
         Event {
-            at_ms,
+            at: WallTime::from_ms(at_ms),
             agent: InstanceUid::from_u128(agent),
             fence: Fence(1),
             kind: EventKind::Health,
@@ -200,10 +200,10 @@ mod tests {
         (sink, dir)
     }
 
-    fn trim_all(sink: &SpoolSink, wall_ms: u64) -> TrimResult {
+    fn trim_all(sink: &SpoolSink, wall_time: WallTime) -> TrimResult {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let trimmed = sink.trim(wall_ms).unwrap();
+            let trimmed = sink.trim(wall_time).unwrap();
             sum.collapsed += trimmed.collapsed;
             sum.dropped += trimmed.dropped;
             if !trimmed.more {
@@ -224,7 +224,7 @@ mod tests {
         let (sink, _dir) = sink(local_rules, Some(0));
         sink.append(&events, &[]).unwrap();
         sink.flush().unwrap();
-        let trimmed = trim_all(&sink, 10_500);
+        let trimmed = trim_all(&sink, WallTime::from_ms(10_500));
         assert_eq!(trimmed.collapsed, 0);
         assert_eq!(trimmed.dropped + sink.spool.events(), 200);
         assert!(trimmed.dropped > 0 && sink.spool.bytes() <= local_rules.bytes_max);
@@ -232,7 +232,7 @@ mod tests {
         let (sink, _dir) = self::sink(export_rules, Some(0));
         sink.append(&events, &[]).unwrap();
         sink.flush().unwrap();
-        let trimmed = trim_all(&sink, 10_500);
+        let trimmed = trim_all(&sink, WallTime::from_ms(10_500));
         assert_eq!(trimmed.dropped, 0);
         assert_eq!(trimmed.collapsed + sink.spool.events(), 210);
         assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= export_rules.bytes_max);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ampora_base::config::{Config, TlsSection};
 use ampora_base::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use ampora_base::tasks::Tasks;
+use ampora_time::WallTime;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
@@ -43,10 +44,10 @@ impl ListenerCertificates {
         }
     }
 
-    /// Returns the certificates' validity problems at `wall_ms`, with descriptions.
-    pub(super) fn date_problems(&self, wall_ms: u64) -> Vec<(DateProblem, String)> {
+    /// Returns the certificates' validity problems at `wall_time`, with descriptions.
+    pub(super) fn date_problems(&self, wall_time: WallTime) -> Vec<(DateProblem, String)> {
         let configured = self.opamp.iter().chain(&self.admin);
-        configured.filter_map(|certificates| certificates.date_problem(wall_ms)).collect()
+        configured.filter_map(|certificates| certificates.date_problem(wall_time)).collect()
     }
 
     /// Returns the acceptor of the OpAMP listener.

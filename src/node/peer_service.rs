@@ -263,7 +263,7 @@ impl PeerHandler for PeerService {
         let seen = uids.into_iter().map(|uid| {
             let server = server?;
             let presence = server.presence(uid)?;
-            Some(AgentActivity { seen_wall_ms: presence.seen_wall_ms, silent_ms: presence.silent_ms })
+            Some(AgentActivity { seen_at: presence.seen_at, silent_ms: presence.silent_ms })
         });
         std::future::ready(seen.collect()).boxed()
     }

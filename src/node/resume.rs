@@ -11,8 +11,8 @@ use ampora_base::config::Config;
 use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
 use ampora_raft::consensus::{Consensus, last_index};
-use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
+use ampora_time::Clock;
 
 use super::catch_up::LagStatus;
 use super::peer_service::PeerService;
@@ -90,7 +90,7 @@ pub(super) async fn may_use_log(
 /// # Errors
 /// Fails if the marker file cannot be written.
 pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
-    let scheduled = rebuild::schedule(data_dir, SystemClock.wall_ms());
+    let scheduled = rebuild::schedule(data_dir, SystemClock.wall_time());
     scheduled.map_err(|source| RunError::Setup { what: "begin-again.json", source })
 }
 

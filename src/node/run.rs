@@ -27,9 +27,9 @@ use ampora_live::Journal;
 use ampora_raft::consensus::{Consensus, ProposeError, StartError};
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Rejection;
-use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
+use ampora_time::Clock;
 
 use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
@@ -321,7 +321,7 @@ fn build_server(
     let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
     let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
     let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
-    let now_ms = clock.boot_ms();
+    let now = clock.boot_time();
     let window = config.opamp.heartbeat_window;
     let settings = AgentSettings {
         message_bytes_max: usize::try_from(config.opamp.max_message_bytes).unwrap_or(usize::MAX),
@@ -343,7 +343,7 @@ fn build_server(
         full_states: FullStateLimiter::new(
             config.opamp.full_states_per_second,
             config.opamp.full_state_bytes_per_second,
-            now_ms,
+            now,
         ),
     });
     Ok((server, history))

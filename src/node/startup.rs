@@ -22,8 +22,8 @@ use ampora_raft::proposal::{
     Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
 };
 use ampora_raft::records::RolloutRules;
-use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
+use ampora_time::Clock;
 
 use super::listeners::BoundListeners;
 use super::run::RunError;
@@ -251,7 +251,7 @@ pub(super) async fn renew_admin_token(
     clock: &dyn Clock,
 ) -> Result<(), RunError> {
     let fleet = consensus.view().fleet.clone();
-    let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_ms(), entropy::bytes())
+    let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_time(), entropy::bytes())
         .map_err(|source| RunError::Setup { what: "the admin token", source })?;
     let Some(token) = token else { return Ok(()) };
     propose_at_startup(consensus, node, PutToken { token }).await

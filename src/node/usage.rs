@@ -72,14 +72,14 @@ impl UsageMeter {
     }
 
     async fn measure_peer(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
-        let sent_ms = self.server.clock.wall_ms();
+        let sent_at = self.server.clock.wall_time();
         let answer = self.history.peers.request(peer.id, &PeerCall::Usage, NODE_TIMEOUT).await;
         let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
             return Err("it is starting or overloaded".to_owned());
         };
         // The peer read its clock during the call, so only a time before or after the call counts as skew.
-        let ahead_ms = usage.wall_ms.saturating_sub(self.server.clock.wall_ms());
-        let skew_ms = ahead_ms.max(sent_ms.saturating_sub(usage.wall_ms));
+        let ahead_ms = usage.wall_time.ms_since(self.server.clock.wall_time());
+        let skew_ms = ahead_ms.max(sent_at.ms_since(usage.wall_time));
         usage.readings.push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
         Ok(usage.readings)
     }
@@ -94,7 +94,7 @@ impl UsageMeter {
             Tasks::new().spawn_blocking(move || meter.readings().chain(connections).collect()).await
         });
         let readings = task.await.ok()?.ok()?;
-        Some(NodeUsage { wall_ms: self.server.clock.wall_ms(), readings })
+        Some(NodeUsage { wall_time: self.server.clock.wall_time(), readings })
     }
 
     /// Takes the local readings. Blocks, because it scans the fleet and reads files.
@@ -109,7 +109,7 @@ impl UsageMeter {
             let size = disk.used_bytes + disk.free_bytes;
             (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
         });
-        let report_lag_seconds = server.batches.lag_ms(server.clock.boot_ms()) / 1000;
+        let report_lag_seconds = server.batches.lag_ms(server.clock.boot_time()) / 1000;
         let entries_max = config.cluster.log.entries;
         // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
@@ -127,9 +127,9 @@ impl UsageMeter {
 
     fn postgres_lag_seconds(&self) -> Option<u64> {
         self.config.postgres.url.as_ref()?;
-        let now_ms = self.server.clock.wall_ms();
-        let oldest_ms = self.history.spool.oldest_at_ms();
-        Some(now_ms.saturating_sub(oldest_ms.unwrap_or(now_ms)) / 1000)
+        let now = self.server.clock.wall_time();
+        let oldest_at = self.history.spool.oldest_at();
+        Some(now.ms_since(oldest_at.unwrap_or(now)) / 1000)
     }
 
     async fn postgres_connections(&self) -> Option<Reading> {

@@ -3,6 +3,8 @@
 //! Refused clients get a retry delay that spreads their reconnects over time. The caller passes in the current time and
 //! random numbers, so the logic is deterministic.
 
+use ampora_time::BootTime;
+
 /// The admission state of one listener.
 #[derive(Debug)]
 pub(super) struct Admission {
@@ -19,7 +21,7 @@ pub(super) struct Admission {
     refusal_budget: u64,
     /// The budget for TLS handshakes with clients that recently failed to authenticate.
     suspect_budget: u64,
-    last_refill_ms: u64,
+    last_refill_at: BootTime,
 }
 
 /// A new connection was refused.
@@ -40,7 +42,7 @@ const SUSPECT_DIVISOR: u64 = 10;
 
 impl Admission {
     /// Creates the state with full budgets and no connections.
-    pub(super) fn new(connections_max: usize, rate_per_second: u32, now_ms: u64) -> Self {
+    pub(super) fn new(connections_max: usize, rate_per_second: u32, now: BootTime) -> Self {
         Self {
             connections_max,
             rate_per_second: rate_per_second.max(1),
@@ -50,7 +52,7 @@ impl Admission {
             backlog: 0,
             refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR).max(CONNECTION_COST),
             suspect_budget: suspect_budget_max(rate_per_second),
-            last_refill_ms: now_ms,
+            last_refill_at: now,
         }
     }
 
@@ -58,8 +60,8 @@ impl Admission {
     ///
     /// # Errors
     /// Fails if the connection limit or the accept rate is reached, or if memory is low.
-    pub(super) fn admit(&mut self, now_ms: u64, random: u64) -> Result<(), Overloaded> {
-        self.refill(now_ms);
+    pub(super) fn admit(&mut self, now: BootTime, random: u64) -> Result<(), Overloaded> {
+        self.refill(now);
         let has_capacity = self.open_connections < self.connections_max && !self.is_memory_low;
         if has_capacity && self.accept_budget >= CONNECTION_COST {
             self.accept_budget -= CONNECTION_COST;
@@ -78,8 +80,8 @@ impl Admission {
     ///
     /// A refused client needs the handshake to be told when to retry. Handshakes are expensive,
     /// so during a flood of reconnects most connections are closed without one.
-    pub(super) fn try_refusal_handshake(&mut self, now_ms: u64) -> bool {
-        self.refill(now_ms);
+    pub(super) fn try_refusal_handshake(&mut self, now: BootTime) -> bool {
+        self.refill(now);
         let is_allowed = self.refusal_budget >= CONNECTION_COST;
         if is_allowed {
             self.refusal_budget -= CONNECTION_COST;
@@ -91,8 +93,8 @@ impl Admission {
     /// that budget is exhausted.
     ///
     /// Such a client is admitted only after it sends a valid token.
-    pub(super) fn try_suspect_handshake(&mut self, now_ms: u64) -> bool {
-        self.refill(now_ms);
+    pub(super) fn try_suspect_handshake(&mut self, now: BootTime) -> bool {
+        self.refill(now);
         let is_allowed = self.suspect_budget >= CONNECTION_COST;
         if is_allowed {
             self.suspect_budget -= CONNECTION_COST;
@@ -121,9 +123,9 @@ impl Admission {
         self.open_connections
     }
 
-    fn refill(&mut self, now_ms: u64) {
-        let elapsed_ms = now_ms.saturating_sub(self.last_refill_ms);
-        self.last_refill_ms = self.last_refill_ms.max(now_ms);
+    fn refill(&mut self, now: BootTime) {
+        let elapsed_ms = now.ms_since(self.last_refill_at);
+        self.last_refill_at = self.last_refill_at.max(now);
         let refill_amount = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
         let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
         self.accept_budget = self.accept_budget.saturating_add(refill_amount).min(burst);
@@ -145,32 +147,32 @@ mod tests {
 
     #[test]
     fn closing_a_connection_frees_capacity() {
-        let mut admission = Admission::new(2, 100, 0);
-        assert!(admission.admit(0, 0).is_ok() && admission.admit(0, 0).is_ok());
-        assert!(admission.admit(0, 0).is_err());
+        let mut admission = Admission::new(2, 100, BootTime::ZERO);
+        assert!(admission.admit(BootTime::ZERO, 0).is_ok() && admission.admit(BootTime::ZERO, 0).is_ok());
+        assert!(admission.admit(BootTime::ZERO, 0).is_err());
         admission.release();
-        assert!(admission.admit(0, 0).is_ok());
+        assert!(admission.admit(BootTime::ZERO, 0).is_ok());
         assert_eq!(admission.open_connections(), 2);
     }
 
     #[test]
     fn admissions_are_limited_to_the_accept_rate_after_a_burst() {
-        let mut admission = Admission::new(usize::MAX, 100, 0);
-        let burst = (0..1000).filter(|_| admission.admit(0, 0).is_ok()).count();
+        let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
+        let burst = (0..1000).filter(|_| admission.admit(BootTime::ZERO, 0).is_ok()).count();
         assert_eq!(burst, 100);
         let in_next_second: usize =
-            (1..=1000).map(|ms| (0..10).filter(|_| admission.admit(ms, 0).is_ok()).count()).sum();
+            (1..=1000).map(|ms| (0..10).filter(|_| admission.admit(BootTime::from_ms(ms), 0).is_ok()).count()).sum();
         assert_eq!(in_next_second, 100);
     }
 
     #[test]
     fn retry_delays_grow_with_the_backlog() {
-        let mut admission = Admission::new(usize::MAX, 2000, 0);
+        let mut admission = Admission::new(usize::MAX, 2000, BootTime::ZERO);
         let mut random = 1_u64;
         let mut waits = std::collections::BTreeMap::<u64, u32>::new();
         for _ in 0..18_000 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            if let Err(refusal) = admission.admit(0, random >> 16) {
+            if let Err(refusal) = admission.admit(BootTime::ZERO, random >> 16) {
                 assert!(refusal.retry_after_seconds >= 1);
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
@@ -184,33 +186,36 @@ mod tests {
 
     #[test]
     fn refusal_handshakes_are_limited_to_half_the_accept_rate() {
-        let mut admission = Admission::new(usize::MAX, 100, 0);
+        let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
         let count_allowed =
             |admission: &mut Admission, ms| (0..1000).filter(|_| admission.try_refusal_handshake(ms)).count();
-        assert_eq!(count_allowed(&mut admission, 0), 50);
-        assert_eq!(count_allowed(&mut admission, 100), 5);
-        assert_eq!(count_allowed(&mut admission, 60_000), 50);
-        assert!(Admission::new(1, 1, 0).try_refusal_handshake(1000), "even the lowest rate allows one handshake");
+        assert_eq!(count_allowed(&mut admission, BootTime::ZERO), 50);
+        assert_eq!(count_allowed(&mut admission, BootTime::from_ms(100)), 5);
+        assert_eq!(count_allowed(&mut admission, BootTime::from_ms(60_000)), 50);
+        assert!(
+            Admission::new(1, 1, BootTime::ZERO).try_refusal_handshake(BootTime::from_ms(1000)),
+            "even the lowest rate allows one handshake"
+        );
     }
 
     #[test]
     fn unauthenticated_clients_do_not_use_the_accept_budget() {
-        let mut admission = Admission::new(usize::MAX, 100, 0);
+        let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
         for _ in 0..1_000 {
-            assert!(admission.admit(0, 0).is_ok());
+            assert!(admission.admit(BootTime::ZERO, 0).is_ok());
             admission.release();
             admission.refund();
         }
-        let handshakes = (0..1_000).filter(|_| admission.try_suspect_handshake(0));
+        let handshakes = (0..1_000).filter(|_| admission.try_suspect_handshake(BootTime::ZERO));
         assert_eq!(handshakes.count(), 10);
-        let agents = (0..1_000).filter(|_| admission.admit(0, 0).is_ok());
+        let agents = (0..1_000).filter(|_| admission.admit(BootTime::ZERO, 0).is_ok());
         assert_eq!(agents.count(), 100);
-        assert!(admission.try_suspect_handshake(1_000));
+        assert!(admission.try_suspect_handshake(BootTime::from_ms(1_000)));
     }
 
     #[test]
     fn retry_delay_is_short_without_a_backlog() {
-        let mut admission = Admission::new(0, 2000, 0);
-        assert_eq!(admission.admit(0, u64::MAX).map_err(|r| r.retry_after_seconds <= 2), Err(true));
+        let mut admission = Admission::new(0, 2000, BootTime::ZERO);
+        assert_eq!(admission.admit(BootTime::ZERO, u64::MAX).map_err(|r| r.retry_after_seconds <= 2), Err(true));
     }
 }

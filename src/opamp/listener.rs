@@ -15,7 +15,7 @@ use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::names;
 use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
@@ -49,7 +49,7 @@ pub(super) struct OpampListener<A> {
 impl<A: AgentHandler> OpampListener<A> {
     fn new(handler: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
         let limits = OpampLimits::from_config(config);
-        let admission = Admission::new(limits.connections_max, limits.accept_rate, SystemClock.boot_ms());
+        let admission = Admission::new(limits.connections_max, limits.accept_rate, SystemClock.boot_time());
         Self {
             handler,
             budget: MemoryBudget::new(limits.message_bytes_max),
@@ -75,8 +75,8 @@ impl<A: AgentHandler> OpampListener<A> {
     }
 
     fn admit(self: &Arc<Self>) -> Result<AdmissionPermit<A>, Overloaded> {
-        let now_ms = SystemClock.boot_ms();
-        self.admission.lock().admit(now_ms, entropy::number())?;
+        let now = SystemClock.boot_time();
+        self.admission.lock().admit(now, entropy::number())?;
         Ok(AdmissionPermit { shared: self.clone() })
     }
 
@@ -86,13 +86,13 @@ impl<A: AgentHandler> OpampListener<A> {
     /// valid token.
     fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<AdmissionState<A>> {
         if self.handler.is_suspect(client) {
-            let now_ms = SystemClock.boot_ms();
-            let is_allowed = self.admission.lock().try_suspect_handshake(now_ms);
+            let now = SystemClock.boot_time();
+            let is_allowed = self.admission.lock().try_suspect_handshake(now);
             return is_allowed.then_some(AdmissionState::Undecided);
         }
         match self.admit() {
             Ok(permit) => Some(AdmissionState::Admitted(Arc::new(permit))),
-            Err(refusal) if self.admission.lock().try_refusal_handshake(SystemClock.boot_ms()) => {
+            Err(refusal) if self.admission.lock().try_refusal_handshake(SystemClock.boot_time()) => {
                 Some(AdmissionState::Refused(refusal))
             }
             Err(_) => None,
@@ -189,11 +189,11 @@ impl<A: AgentHandler> HttpConnection<A> {
     /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled
     /// individually.
     pub(super) fn record_malformed(&self, client: IpAddr) -> Duration {
-        let now_ms = SystemClock.boot_ms();
+        let now = SystemClock.boot_time();
         Duration::from_millis(if client == self.source_address {
-            self.state.lock().limiter.record(now_ms)
+            self.state.lock().limiter.record(now)
         } else {
-            self.shared.client_limiters.lock().record(client, now_ms)
+            self.shared.client_limiters.lock().record(client, now)
         })
     }
 

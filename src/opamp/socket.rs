@@ -11,7 +11,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::net::UpgradableStream;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::names;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
@@ -242,7 +242,7 @@ where
         let response = self.handler.message(payload).await;
         self.stream.reader.finish_message();
         if response.malformed {
-            let delay_ms = self.limiter.record(SystemClock.boot_ms());
+            let delay_ms = self.limiter.record(SystemClock.boot_time());
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
         self.write(response.bytes).await

@@ -4,6 +4,7 @@
 //! The time zone database is compiled into the binary, so the result does not depend on the host.
 
 use ampora_raft::records::{ChangeWindow, StagedPlan};
+use ampora_time::WallTime;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
@@ -18,40 +19,40 @@ pub enum Schedule {
     /// Offers are allowed until the change window closes; `None` without a window.
     Open {
         /// The end of the window, if there is one.
-        until_ms: Option<u64>,
+        until: Option<WallTime>,
     },
-    /// Offers are held back until this time, which is `u64::MAX` if the window cannot be evaluated.
+    /// Offers are held back until this time, which is [`WallTime::MAX`] if the window cannot be evaluated.
     Closed {
         /// The time at which the schedule opens.
-        until_ms: u64,
+        until: WallTime,
     },
 }
 
 impl Schedule {
     /// Evaluates a plan at a wall time.
-    pub fn of(plan: &StagedPlan, wall_ms: u64) -> Self {
-        let earliest_ms = wall_ms.max(plan.start_ms.unwrap_or(0));
-        let (from_ms, until_ms) = match plan.window.as_ref().map(|window| next_occurrence(window, earliest_ms)) {
-            None => (earliest_ms, None),
-            Some(Some((from_ms, to_ms))) => (from_ms.max(earliest_ms), Some(to_ms)),
-            Some(None) => (u64::MAX, None),
+    pub fn of(plan: &StagedPlan, wall_time: WallTime) -> Self {
+        let earliest = wall_time.max(plan.start_at.unwrap_or_default());
+        let (from, until) = match plan.window.as_ref().map(|window| next_occurrence(window, earliest)) {
+            None => (earliest, None),
+            Some(Some((from, to))) => (from.max(earliest), Some(to)),
+            Some(None) => (WallTime::MAX, None),
         };
-        if from_ms > wall_ms { Self::Closed { until_ms: from_ms } } else { Self::Open { until_ms } }
+        if from > wall_time { Self::Closed { until: from } } else { Self::Open { until } }
     }
 
     /// Returns the time until which offers are held back.
-    pub fn held_until_ms(self) -> Option<u64> {
+    pub fn held_until(self) -> Option<WallTime> {
         match self {
             Self::Open { .. } => None,
-            Self::Closed { until_ms } => Some(until_ms),
+            Self::Closed { until } => Some(until),
         }
     }
 
     /// Returns the time at which the schedule next opens or closes.
-    pub fn next_change_ms(self) -> Option<u64> {
+    pub fn next_change(self) -> Option<WallTime> {
         match self {
-            Self::Open { until_ms } => until_ms,
-            Self::Closed { until_ms } => Some(until_ms),
+            Self::Open { until } => until,
+            Self::Closed { until } => Some(until),
         }
     }
 }
@@ -61,22 +62,22 @@ pub fn is_time_zone(name: &str) -> bool {
     TimeZone::get(name).is_ok_and(|zone| !zone.is_unknown())
 }
 
-/// Returns the start and end of the window's current or next occurrence, that is, the first that ends after `wall_ms`.
-fn next_occurrence(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
+/// Returns the start and end of the window's current or next occurrence, that is, the first that ends after `wall_time`.
+fn next_occurrence(window: &ChangeWindow, wall_time: WallTime) -> Option<(WallTime, WallTime)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
-    let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
+    let now = Timestamp::from_millisecond(wall_time.as_ms().try_into().ok()?).ok()?;
     let yesterday = zone.to_datetime(now).date().yesterday().ok()?;
     // A local time that daylight saving time skips is shifted forward. For a time that occurs twice, the first
     // occurrence is used.
-    let wall_ms_at = |day: Date, minute: u16| {
+    let wall_time_at = |day: Date, minute: u16| {
         let local = day.at(0, 0, 0, 0).checked_add(i64::from(minute).minutes()).ok()?;
-        u64::try_from(zone.to_timestamp(local).ok()?.as_millisecond()).ok()
+        u64::try_from(zone.to_timestamp(local).ok()?.as_millisecond()).ok().map(WallTime::from_ms)
     };
     yesterday.series(1.day()).take(SEARCHED_DAYS).find_map(|day| {
         let weekday = usize::try_from(day.weekday().to_monday_zero_offset()).ok()?;
         let end_day = if window.to_minute < window.from_minute { day.tomorrow().ok()? } else { day };
-        let (from_ms, to_ms) = (wall_ms_at(day, window.from_minute)?, wall_ms_at(end_day, window.to_minute)?);
-        (*window.days.get(weekday)? && to_ms > from_ms.max(wall_ms)).then_some((from_ms, to_ms))
+        let (from, to) = (wall_time_at(day, window.from_minute)?, wall_time_at(end_day, window.to_minute)?);
+        (*window.days.get(weekday)? && to > from.max(wall_time)).then_some((from, to))
     })
 }
 
@@ -86,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    fn parse_ms(time: &str) -> u64 {
+    fn parse_time(time: &str) -> WallTime {
         parse_rfc3339(&format!("2027-{time}:00Z")).expect(time)
     }
 
@@ -105,13 +106,13 @@ mod tests {
 
     /// Returns the times, in UTC, at which a schedule opens and closes. It must be closed at `from`.
     fn transitions<const N: usize>(plan: &StagedPlan, from: &str) -> [String; N] {
-        let mut now_ms = parse_ms(from);
+        let mut now = parse_time(from);
         std::array::from_fn(|index| {
-            let schedule = Schedule::of(plan, now_ms);
-            assert_eq!(schedule.held_until_ms().is_some(), index % 2 == 0);
-            now_ms = schedule.next_change_ms().unwrap();
-            assert_eq!(Schedule::of(plan, now_ms - 1), schedule);
-            rfc3339(now_ms)[5..16].to_owned()
+            let schedule = Schedule::of(plan, now);
+            assert_eq!(schedule.held_until().is_some(), index % 2 == 0);
+            now = schedule.next_change().unwrap();
+            assert_eq!(Schedule::of(plan, now - 1), schedule);
+            rfc3339(now)[5..16].to_owned()
         })
     }
 
@@ -132,17 +133,17 @@ mod tests {
     #[test]
     fn a_rollout_starts_in_the_first_window_after_its_start_time() {
         let mut plan = berlin_plan(&[0], 0, 24);
-        plan.start_ms = Some(parse_ms("01-11T12:00"));
+        plan.start_at = Some(parse_time("01-11T12:00"));
         assert_eq!(transitions::<3>(&plan, "01-04T12:00"), ["01-11T12:00", "01-11T23:00", "01-17T23:00"]);
         plan.window = None;
         assert_eq!(transitions::<1>(&plan, "01-04T12:00"), ["01-11T12:00"]);
-        assert_eq!(Schedule::of(&plan, parse_ms("01-11T12:00")), Schedule::Open { until_ms: None });
+        assert_eq!(Schedule::of(&plan, parse_time("01-11T12:00")), Schedule::Open { until: None });
     }
 
     #[test]
     fn a_window_in_an_unknown_time_zone_stays_closed() {
         let mut plan = berlin_plan(&[0], 0, 24);
         plan.window.as_mut().unwrap().time_zone = "Mars/Olympus".into();
-        assert_eq!(Schedule::of(&plan, parse_ms("01-04T12:00")).held_until_ms(), Some(u64::MAX));
+        assert_eq!(Schedule::of(&plan, parse_time("01-04T12:00")).held_until(), Some(WallTime::MAX));
     }
 }

@@ -2,6 +2,7 @@
 
 use ampora_proto::capabilities::agent as bits;
 use ampora_proto::wire;
+use ampora_time::WallTime;
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -34,7 +35,7 @@ pub(super) struct SimulatedAgent {
 
 impl SimulatedAgent {
     /// Creates agent `number`.
-    pub(super) fn new(plan: &SimulationPlan, number: usize, wall_ms: u64) -> Self {
+    pub(super) fn new(plan: &SimulationPlan, number: usize, wall_time: WallTime) -> Self {
         let mut effective_body = format!("# agent {number}\n").into_bytes();
         effective_body.resize(plan.effective_bytes.max(effective_body.len()), b'#');
         Self {
@@ -44,7 +45,7 @@ impl SimulatedAgent {
             failed: false,
             healthy: true,
             round: 0,
-            started_ns: wall_ms.saturating_mul(1_000_000),
+            started_ns: wall_time.as_ms().saturating_mul(1_000_000),
         }
     }
 
@@ -135,7 +136,7 @@ impl Agent for SimulatedAgent {
         self.sender.uid
     }
 
-    fn first_message(&mut self, plan: &SimulationPlan, _: u64) -> Vec<u8> {
+    fn first_message(&mut self, plan: &SimulationPlan, _: WallTime) -> Vec<u8> {
         if plan.resume && self.sender.has_sent() {
             encode_frame(&self.sender.next_message())
         } else {
@@ -170,7 +171,7 @@ impl Agent for SimulatedAgent {
         encode_frame(&message)
     }
 
-    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, _: u64) -> Reaction {
+    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, _: WallTime) -> Reaction {
         let mut reaction = Reaction::to(&message, &mut self.sender);
         if let Some(offer) = message.remote_config {
             (reaction.is_bad_offer, reaction.responses) = self.apply(plan.profile, offer);
@@ -197,7 +198,7 @@ mod tests {
     #[test]
     fn offer_is_reported_as_applying_then_applied() {
         let plan = SimulationPlan::example();
-        let mut agent = SimulatedAgent::new(&plan, 0, 1);
+        let mut agent = SimulatedAgent::new(&plan, 0, WallTime::from_ms(1));
         let first_report = decode(&agent.full_state(&plan));
         assert_eq!(first_report.sequence_num, 0);
         let config = first_report.effective_config.unwrap().config_map.unwrap();
@@ -207,8 +208,11 @@ mod tests {
             config: Some(wire::AgentConfigMap { config_map: [(String::new(), file)].into_iter().collect() }),
             config_hash: Bytes::from_static(&[9; 32]),
         };
-        let reaction =
-            agent.receive(&plan, wire::ServerToAgent { remote_config: Some(offer), ..Default::default() }, 1);
+        let reaction = agent.receive(
+            &plan,
+            wire::ServerToAgent { remote_config: Some(offer), ..Default::default() },
+            WallTime::from_ms(1),
+        );
         assert!(reaction.offered && reaction.responses.len() == 2);
         let last = decode(&reaction.responses[1]);
         assert_eq!(last.sequence_num, 2);
@@ -220,12 +224,12 @@ mod tests {
     #[test]
     fn resuming_agent_repeats_its_full_state_only_on_request() {
         let plan = SimulationPlan { resume: true, ..SimulationPlan::example() };
-        let mut agent = SimulatedAgent::new(&plan, 0, 1);
-        assert!(decode(&agent.first_message(&plan, 1)).agent_description.is_some());
-        let resumed = decode(&agent.first_message(&plan, 1));
+        let mut agent = SimulatedAgent::new(&plan, 0, WallTime::from_ms(1));
+        assert!(decode(&agent.first_message(&plan, WallTime::from_ms(1))).agent_description.is_some());
+        let resumed = decode(&agent.first_message(&plan, WallTime::from_ms(1)));
         assert_eq!((resumed.sequence_num, resumed.agent_description), (1, None));
         let full_state_request = wire::ServerToAgent { flags: 1, ..Default::default() };
-        let reaction = agent.receive(&plan, full_state_request, 1);
+        let reaction = agent.receive(&plan, full_state_request, WallTime::from_ms(1));
         let response = decode(&reaction.responses[0]);
         assert!(reaction.full_state_requested && response.agent_description.is_some());
         assert_eq!(response.sequence_num, 2);
@@ -255,8 +259,8 @@ mod tests {
             (Profile::Silent, &[], None),
         ] {
             let plan = SimulationPlan { profile, ..SimulationPlan::example() };
-            let mut agent = SimulatedAgent::new(&plan, 0, 1);
-            let reaction = agent.receive(&plan, offer(b"a: simulate-bad"), 1);
+            let mut agent = SimulatedAgent::new(&plan, 0, WallTime::from_ms(1));
+            let reaction = agent.receive(&plan, offer(b"a: simulate-bad"), WallTime::from_ms(1));
             assert!(reaction.is_bad_offer && reaction.offered);
             let sent: Vec<_> = reaction.responses.iter().map(|frame| decode(frame)).collect();
             let statuses = sent.iter().filter_map(|sent| sent.remote_config_status.as_ref());
@@ -264,7 +268,7 @@ mod tests {
             assert_eq!(statuses, expected, "{profile:?}");
             let last = sent.iter().filter_map(|sent| sent.health.as_ref()).next_back();
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
-            let good = agent.receive(&plan, offer(b"a: 1"), 1);
+            let good = agent.receive(&plan, offer(b"a: 1"), WallTime::from_ms(1));
             assert!(!good.is_bad_offer);
             let last_report = decode(good.responses.last().unwrap());
             assert_eq!(last_report.health.map(|health| health.healthy), healthy.map(|_| true));
@@ -274,11 +278,11 @@ mod tests {
     #[test]
     fn restart_reports_unhealthy_then_healthy() {
         let plan = SimulationPlan::example();
-        let mut agent = SimulatedAgent::new(&plan, 0, 1);
+        let mut agent = SimulatedAgent::new(&plan, 0, WallTime::from_ms(1));
         let reaction = agent.receive(
             &plan,
             wire::ServerToAgent { command: Some(wire::ServerToAgentCommand::default()), ..Default::default() },
-            1,
+            WallTime::from_ms(1),
         );
         let healthy: Vec<_> = reaction.responses.iter().map(|frame| decode(frame).health.unwrap().healthy).collect();
         assert_eq!(healthy, [false, true]);

@@ -1,6 +1,7 @@
 //! The interface between a socket and a simulated agent. Agents do no I/O and read no clock.
 
 use ampora_proto::wire;
+use ampora_time::WallTime;
 use uuid::Uuid;
 
 use super::message::Sender;
@@ -12,21 +13,21 @@ pub(super) trait Agent: Send {
     fn uid(&self) -> Uuid;
 
     /// Builds the first message of a connection.
-    fn first_message(&mut self, plan: &SimulationPlan, wall_ms: u64) -> Vec<u8>;
+    fn first_message(&mut self, plan: &SimulationPlan, wall_time: WallTime) -> Vec<u8>;
 
     /// Builds the next periodic message of the profile, which is usually a heartbeat.
     fn periodic_message(&mut self, profile: Profile) -> Vec<u8>;
 
     /// Handles a message from the server.
-    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, wall_ms: u64) -> Reaction;
+    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, wall_time: WallTime) -> Reaction;
 
     /// Returns the wall time at which [`Agent::due_message`] has its next message.
-    fn next_due_ms(&self) -> Option<u64> {
+    fn next_due(&self) -> Option<WallTime> {
         None
     }
 
-    /// Builds the next message that is due at `wall_ms`.
-    fn due_message(&mut self, _wall_ms: u64) -> Option<Vec<u8>> {
+    /// Builds the next message that is due at `wall_time`.
+    fn due_message(&mut self, _wall_time: WallTime) -> Option<Vec<u8>> {
         None
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::net::trust::ServerTrust;
 use ampora_base::tasks::Tasks;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use url::Url;
 
 use super::agent::SimulatedAgent;
@@ -147,7 +147,7 @@ async fn open_sockets(
         credit_thousandths -= 1000;
         let agents = plan.agents_of(number).map(|number| match &distribution {
             Some(distribution) => Box::new(Supervisor::new(&plan, number, distribution.clone())) as Box<dyn Agent>,
-            None => Box::new(SimulatedAgent::new(&plan, number, SystemClock.wall_ms())),
+            None => Box::new(SimulatedAgent::new(&plan, number, SystemClock.wall_time())),
         });
         let agents = SocketAgents::new(agents);
         tasks.spawn(socket::keep_connected(

@@ -12,7 +12,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::{self, ServerTrust};
 use ampora_proto::wire;
-use ampora_raft::time::Clock;
+use ampora_time::{Clock, WallTime};
 use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt};
 use http::header::RETRY_AFTER;
@@ -189,7 +189,7 @@ impl SocketAgents {
     ) -> bool {
         self.send_times_us.clear();
         let first_messages: Vec<_> =
-            self.agents.values_mut().map(|agent| agent.first_message(plan, SystemClock.wall_ms())).collect();
+            self.agents.values_mut().map(|agent| agent.first_message(plan, SystemClock.wall_time())).collect();
         if self.send(&mut stream, first_messages, plan, stats).await.is_err() {
             return false;
         }
@@ -204,7 +204,7 @@ impl SocketAgents {
         tick.reset_after(jittered(period(plan)).min(period(plan)));
         loop {
             // Only supervisors have due messages, and each of them is alone on its socket.
-            let due_ms = self.agents.values().next().and_then(|agent| agent.next_due_ms());
+            let due_at = self.agents.values().next().and_then(|agent| agent.next_due());
             let outgoing = tokio::select! {
                 incoming = stream.next() => match self.receive_all(&mut stream, incoming, plan, stats) {
                     Some(outgoing) => outgoing,
@@ -213,10 +213,10 @@ impl SocketAgents {
                 _ = tick.tick(), if plan.profile != Profile::FlatOut => {
                     self.agents.values_mut().map(|agent| agent.periodic_message(plan.profile)).collect()
                 }
-                Some(()) = sleep_until(due_ms) => {
-                    let wall_ms = SystemClock.wall_ms();
+                Some(()) = sleep_until(due_at) => {
+                    let wall_time = SystemClock.wall_time();
                     let agents = self.agents.values_mut();
-                    agents.flat_map(|agent| iter::from_fn(move || agent.due_message(wall_ms))).collect()
+                    agents.flat_map(|agent| iter::from_fn(move || agent.due_message(wall_time))).collect()
                 }
                 () = stop.cancelled() => {
                     // The server may already have closed the connection.
@@ -305,7 +305,7 @@ impl SocketAgents {
         let Some(mut agent) = self.agents.remove(&uid) else {
             return Vec::new();
         };
-        let reaction = agent.receive(plan, message, SystemClock.wall_ms());
+        let reaction = agent.receive(plan, message, SystemClock.wall_time());
         if reaction.offered {
             increment(&stats.offers);
             stats.last_offer_us.fetch_max(SystemClock.micros(), Ordering::Relaxed);
@@ -331,8 +331,8 @@ impl SocketAgents {
 }
 
 /// Sleeps until a wall time. Returns `None` at once if there is none.
-async fn sleep_until(wall_ms: Option<u64>) -> Option<()> {
-    tokio::time::sleep(Duration::from_millis(wall_ms?.saturating_sub(SystemClock.wall_ms()))).await;
+async fn sleep_until(wall_time: Option<WallTime>) -> Option<()> {
+    tokio::time::sleep(Duration::from_millis(wall_time?.ms_since(SystemClock.wall_time()))).await;
     Some(())
 }
 

@@ -327,6 +327,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use ampora_raft::proposal::{Origin, Proposal, SweepTokens};
+    use ampora_time::{FleetTime, WallTime};
 
     use super::*;
     use crate::kv::Pair;
@@ -345,8 +346,8 @@ mod tests {
             id.leader_id.term = *term;
             let origin = Origin { actor: "".into(), request_id: "".into(), idempotency: None };
             let entry = proposal::Entry {
-                time_ms: 0,
-                wall_ms: 0,
+                fleet_time: FleetTime::ZERO,
+                wall_time: WallTime::ZERO,
                 origin,
                 proposal: Proposal::SweepTokens(SweepTokens { limit: 1 }),
             };

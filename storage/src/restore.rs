@@ -12,6 +12,7 @@ use ampora_raft::consensus::AppliedState;
 use ampora_raft::fleet::{Fleet, LoadError, Restore};
 use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::rows::{Row, RowKey};
+use ampora_time::WallTime;
 
 use crate::backup::{BackupError, Header, Reader, Summary};
 use crate::codec::{EnvelopeKind, encode};
@@ -26,7 +27,7 @@ pub struct NewCluster {
     /// The lineage of the new cluster: a random ID that distinguishes its log from that of the old cluster.
     pub lineage: u128,
     /// Wall time of the restore, for display.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// Whether the node was a member of the old cluster and keeps its key; see [`Fleet::recover`].
     pub is_survivor: bool,
 }
@@ -138,8 +139,8 @@ impl<F: Read + Seek> VerifiedBackup<F> {
                 node: cluster.node,
                 lineage: cluster.lineage,
                 index: self.header.applied_index,
-                wall_ms: cluster.wall_ms,
-                backup_ms: self.header.created_ms,
+                wall_time: cluster.wall_time,
+                backup_at: self.header.created_at,
                 source: Arc::from(&*self.header.id),
             },
         );

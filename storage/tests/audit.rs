@@ -13,11 +13,11 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Assign, Origin, Proposal, PutGroup};
 use ampora_raft::rows::RowKey;
 use ampora_raft::selector::Selector;
-use ampora_raft::time::Clock;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::{BootTime, Clock, WallTime};
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 
 struct NoopHooks;
@@ -31,12 +31,12 @@ impl Timings for NoopHooks {
 }
 
 impl Clock for NoopHooks {
-    fn boot_ms(&self) -> u64 {
-        0
+    fn boot_time(&self) -> BootTime {
+        BootTime::ZERO
     }
 
-    fn wall_ms(&self) -> u64 {
-        1_700_000_000_000
+    fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(1_700_000_000_000)
     }
 }
 

@@ -14,11 +14,11 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Origin, Proposal, PutGroup};
 use ampora_raft::selector::Selector;
-use ampora_raft::time::Clock;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::{BootTime, Clock, WallTime};
 
 struct IgnoreEffects;
 
@@ -35,12 +35,12 @@ impl Timings for IgnoreEffects {
 struct SteppingClock(AtomicU64);
 
 impl Clock for SteppingClock {
-    fn boot_ms(&self) -> u64 {
-        self.0.fetch_add(1, Ordering::Relaxed)
+    fn boot_time(&self) -> BootTime {
+        BootTime::from_ms(self.0.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn wall_ms(&self) -> u64 {
-        1_700_000_000_000
+    fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(1_700_000_000_000)
     }
 }
 

@@ -8,6 +8,7 @@ use ampora_proto::wire::{
     EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses,
 };
 use ampora_proto::{identity, wire};
+use ampora_time::WallTime;
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ pub(crate) const CAPABILITIES: u64 = 0x1C07;
 
 /// Returns a unique UID.
 pub(crate) fn uid() -> Uuid {
-    identity::uuid_v7(1_800_000_000_000, ampora_base::entropy::bytes())
+    identity::uuid_v7(WallTime::from_ms(1_800_000_000_000), ampora_base::entropy::bytes())
 }
 
 /// Returns a unique name for labels, groups and configurations.

@@ -75,7 +75,7 @@ mod nightly {
             ampora_storage::backup::Reader::open(file).unwrap().header().clone()
         });
         assert_ne!(later.node.0, 1);
-        assert!(later.created_ms - earlier.created_ms > 12_000, "{earlier:?} {later:?}");
+        assert!(later.created_at.ms_since(earlier.created_at) > 12_000, "{earlier:?} {later:?}");
         wait_for(&cluster[3], &SHOW_CAPACITY.call(), |body| capacity_item(body, "backup_age").used.unwrap() < 10);
     }
 }

@@ -5,7 +5,6 @@
 
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::time::Clock;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::SHOW_CONFIGURATION;
 use ampora_rest::endpoint::Call;
@@ -18,6 +17,7 @@ use ampora_rest::rollouts::{
 };
 use ampora_test_kit::requests::{self, invitation, put_group, stage};
 use ampora_test_kit::{Cluster, eventually, is_transient};
+use ampora_time::Clock;
 
 use super::{actions_of, agents, assert_prints, assert_refused, connect, try_read};
 use crate::AMPORA;
@@ -127,7 +127,7 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
     eu[1].call(&put_group("later", &requests::selecting("conf=later")));
-    let tomorrow = rfc3339(SystemClock.wall_ms() + 86_400_000);
+    let tomorrow = rfc3339(SystemClock.wall_time() + 86_400_000);
     let scheduled = us[1].call(&start(&NewRollout { start_at: Some(tomorrow), ..staged("later") }));
     assert_eq!(scheduled.state, RolloutState::Scheduled);
     eu[1].run(&["regions", "remove", "us"]);

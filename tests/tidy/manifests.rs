@@ -9,12 +9,8 @@ const PINNED_CRATES: [&str; 5] = ["bincode", "openraft", "openraft-rt", "openraf
 /// Dependencies that a crate must not have, with the reason. A name that ends with `*` is a prefix.
 const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("proto", &["ampora", "ampora-raft", "ampora-storage", "tokio", "openraft"], "the protocol must not perform I/O"),
-    (
-        "raft",
-        &["ampora", "ampora-proto", "ampora-storage", "sled", "prost"],
-        "`raft` must not depend on other crates of this repository",
-    ),
-    ("storage", &["ampora", "ampora-proto", "prost"], "`storage` may only depend on `raft`"),
+    ("raft", &["ampora", "ampora-proto", "ampora-storage", "sled", "prost"], "`raft` may only depend on `time`"),
+    ("storage", &["ampora", "ampora-proto", "prost"], "`storage` may only depend on `time` and `raft`"),
     (
         "tests/kit",
         &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
@@ -116,9 +112,9 @@ fn forbidden_dependencies_and_separate_versions_are_found() {
     assert_eq!(
         found,
         [
-            "raft/Cargo.toml depends on ampora-proto: `raft` must not depend on other crates of this repository",
+            "raft/Cargo.toml depends on ampora-proto: `raft` may only depend on `time`",
             "raft/Cargo.toml: serde has a version of its own; versions belong in the root manifest",
-            "raft/Cargo.toml depends on prost: `raft` must not depend on other crates of this repository",
+            "raft/Cargo.toml depends on prost: `raft` may only depend on `time`",
         ]
     );
 }

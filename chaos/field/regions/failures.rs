@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::time::Clock;
 use ampora_rest::agents::ConfigCondition;
 use ampora_rest::client::CallError;
 use ampora_rest::groups::LIST_GROUPS;
@@ -18,6 +17,7 @@ use ampora_rest::summary::{FleetSummary, SHOW_SUMMARY};
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::Stopwatch;
 use ampora_test_kit::requests::{self, create_version, stage};
+use ampora_time::Clock;
 use anyhow::ensure;
 use futures_util::future::try_join_all;
 
@@ -190,7 +190,7 @@ impl World<'_> {
             let plan = NewRollout {
                 region: Some("eu".to_owned()),
                 stages: Some(vec![NewStage { soak_seconds: Some(3), ..stage(20) }, stage(100)]),
-                start_at: Some(rfc3339(SystemClock.wall_ms() + 4_000)),
+                start_at: Some(rfc3339(SystemClock.wall_time() + 4_000)),
                 max_affected: Some(AGENTS),
                 ..NewRollout::new("all".to_owned(), requests::version("edge", None))
             };

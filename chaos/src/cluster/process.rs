@@ -22,12 +22,12 @@ use ampora_raft::consensus::{BootstrapMode, Consensus, ConsensusConfig, LogLimit
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Initialize, Proposal, RegisterNode};
-use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::Clock;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -231,7 +231,7 @@ fn create_server(
         },
         changes,
         bodies: ReportedBodies::start(files)?,
-        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, environment.clocks.boot_ms()),
+        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, environment.clocks.boot_time()),
         history: Default::default(),
     }))
 }

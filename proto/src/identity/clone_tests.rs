@@ -1,5 +1,6 @@
 //! Tests with many cloned agents that share one uid, over WebSocket, over HTTP polling, and on several nodes.
 
+use ampora_time::BootTime;
 use proptest::prelude::*;
 
 use super::*;
@@ -27,7 +28,7 @@ struct TestCluster {
     last_sequence: Option<u64>,
     agents: Vec<ClonedAgent>,
     duplicate_warnings: usize,
-    now_ms: u64,
+    now: BootTime,
 }
 
 impl TestCluster {
@@ -47,15 +48,15 @@ impl TestCluster {
         };
         agent.sequence += 1;
         let node = agent.node;
-        let verdict = self.holders[node].message(sender, self.now_ms);
+        let verdict = self.holders[node].message(sender, self.now);
         agent.has_own_uid = matches!(verdict, Verdict::NewUid { .. });
         if agent.has_own_uid || verdict == Verdict::Bystander {
             return;
         }
         self.last_sequence = Some(sender.sequence);
         if let Some(old_owner) = self.owner.replace(node).filter(|old_owner| *old_owner != node) {
-            self.holders[old_owner].message(Sender::on(OTHER_NODE), self.now_ms);
-            self.holders[node].record_remote_takeover(self.now_ms);
+            self.holders[old_owner].message(Sender::on(OTHER_NODE), self.now);
+            self.holders[node].record_remote_takeover(self.now);
         }
         self.duplicate_warnings += usize::from(self.holders[node].take_duplicate_warning());
         if self.holders[node].is_ambiguous() {
@@ -67,7 +68,7 @@ impl TestCluster {
     /// those that still use the shared uid.
     fn run_heartbeats(&mut self, rounds: usize, order: &[usize]) -> Vec<usize> {
         for _ in 0..rounds {
-            self.now_ms += HEARTBEAT_MS;
+            self.now += HEARTBEAT_MS;
             for index in order {
                 if !self.agents[*index].has_own_uid {
                     self.send(*index, false);
@@ -91,7 +92,7 @@ proptest! {
     ) {
         let mut cluster = TestCluster::default();
         for (key, (node, pause_s)) in (1..).zip(&starts[..order.len()]) {
-            cluster.now_ms += pause_s * 1_000;
+            cluster.now += pause_s * 1_000;
             cluster.start_agent(*node, ConnectionKey(key), if same_description { 0 } else { key });
         }
         prop_assert_eq!(cluster.run_heartbeats(6, &order), [0]);

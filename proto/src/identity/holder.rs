@@ -3,6 +3,8 @@
 //! The documentation of the [parent module](super) states the rules, and defines the terms *holder*, *displaced*,
 //! *newcomer*, *fingerprint* and *alias*.
 
+use ampora_time::BootTime;
+
 use super::{ALIAS_MS, CONTEST_MS, GRACE_MS, TAKEOVER_MS};
 use crate::session::ConnectionKey;
 
@@ -99,9 +101,9 @@ struct Displaced {
     sequence: u64,
     seniority: Seniority,
     /// The time at which it was displaced.
-    at_ms: u64,
+    at: BootTime,
     /// The time of its last message or pong, counting only those from [`GRACE_MS`] after its displacement onwards.
-    alive_at_ms: Option<u64>,
+    alive_at: Option<BootTime>,
 }
 
 /// An agent that must use another uid, with the properties that identify it.
@@ -121,9 +123,9 @@ struct Contest {
     /// The number of polls whose sequence number was already used.
     reused: u8,
     /// Until this time, repetitions of the last number do not count as reused.
-    retries_until_ms: u64,
+    retries_until: BootTime,
     /// The time of the last activity.
-    at_ms: u64,
+    at: BootTime,
 }
 
 impl Contest {
@@ -162,30 +164,30 @@ pub struct Holder {
 
 impl Holder {
     /// Decides what to do with a message, by the rules in the [module documentation](super).
-    pub fn message(&mut self, sender: Sender, now_ms: u64) -> Verdict {
-        self.expire_contest(now_ms);
+    pub fn message(&mut self, sender: Sender, now: BootTime) -> Verdict {
+        self.expire_contest(now);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
-            self.touch_contest(now_ms);
+            self.touch_contest(now);
             return Verdict::NewUid { fingerprint };
         }
         match self.connection {
             None => self.set_holder(sender),
-            Some(holder) if holder == sender.connection => self.handle_holder_message(sender, now_ms),
-            Some(holder) => return self.handle_challenge(holder, sender, now_ms),
+            Some(holder) if holder == sender.connection => self.handle_holder_message(sender, now),
+            Some(holder) => return self.handle_challenge(holder, sender, now),
         }
         Verdict::Serve
     }
 
     /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
-    pub fn pong(&mut self, connection: ConnectionKey, now_ms: u64) -> Option<Verdict> {
-        self.expire_contest(now_ms);
+    pub fn pong(&mut self, connection: ConnectionKey, now: BootTime) -> Option<Verdict> {
+        self.expire_contest(now);
         let sender = Sender::on(connection);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
             return Some(Verdict::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
         let position = self.find(|agent| agent.connection == connection)?;
-        Some(self.handle_sign_of_life(holder, position, None, now_ms)).filter(|verdict| *verdict != Verdict::Bystander)
+        Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != Verdict::Bystander)
     }
 
     /// Notes that a connection is closed. The next connection then gets the uid without a takeover.
@@ -202,11 +204,11 @@ impl Holder {
 
     /// Notes that this node took the session from another live node. The agents on this node then count as late
     /// arrivals, unless this node is only taking the session back.
-    pub fn record_remote_takeover(&mut self, now_ms: u64) {
+    pub fn record_remote_takeover(&mut self, now: BootTime) {
         if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
             return;
         }
-        let contest = self.touch_contest(now_ms);
+        let contest = self.touch_contest(now);
         contest.seniority.is_late = true;
         for agent in &mut contest.displaced {
             agent.seniority.is_late |= agent.seniority.reclaims == 0;
@@ -239,18 +241,18 @@ impl Holder {
         is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
     }
 
-    fn expire_contest(&mut self, now_ms: u64) {
-        let is_expired = |at_ms: u64| now_ms >= at_ms.saturating_add(ALIAS_MS);
-        self.contest.take_if(|contest| is_expired(contest.at_ms));
+    fn expire_contest(&mut self, now: BootTime) {
+        let is_expired = |at: BootTime| now >= at + ALIAS_MS;
+        self.contest.take_if(|contest| is_expired(contest.at));
         if let Some(contest) = &mut self.contest {
-            contest.displaced.retain(|agent| !is_expired(agent.at_ms));
+            contest.displaced.retain(|agent| !is_expired(agent.at));
         }
     }
 
     /// Returns the contest, creating it if necessary, and sets the time of its last activity.
-    fn touch_contest(&mut self, now_ms: u64) -> &mut Contest {
+    fn touch_contest(&mut self, now: BootTime) -> &mut Contest {
         let contest = self.contest.get_or_insert_default();
-        contest.at_ms = now_ms;
+        contest.at = now;
         contest
     }
 
@@ -275,36 +277,36 @@ impl Holder {
         self.has_sequence_break = false;
     }
 
-    fn holder_as_displaced(&self, connection: ConnectionKey, now_ms: u64) -> Displaced {
+    fn holder_as_displaced(&self, connection: ConnectionKey, now: BootTime) -> Displaced {
         Displaced {
             connection,
             fingerprint: self.fingerprint,
             sequence: self.sequence,
             seniority: self.contest.as_ref().map(|contest| contest.seniority).unwrap_or_default(),
-            at_ms: now_ms,
-            alive_at_ms: None,
+            at: now,
+            alive_at: None,
         }
     }
 
     /// Remembers the holder before another agent takes its place.
-    fn displace(&mut self, holder: ConnectionKey, now_ms: u64) {
-        let agent = self.holder_as_displaced(holder, now_ms);
-        let contest = self.touch_contest(now_ms);
+    fn displace(&mut self, holder: ConnectionKey, now: BootTime) {
+        let agent = self.holder_as_displaced(holder, now);
+        let contest = self.touch_contest(now);
         contest.displaced.truncate(REMEMBERED_MAX - 1);
         contest.displaced.push(agent);
         contest.seniority = Seniority { is_late: true, reclaims: 0 };
     }
 
     /// Handles a message on the connection of the holder. Over HTTP, it may come from any agent.
-    fn handle_holder_message(&mut self, sender: Sender, now_ms: u64) {
+    fn handle_holder_message(&mut self, sender: Sender, now: BootTime) {
         let contest = self.contest.as_ref();
-        let is_retry = Some(sender.sequence) == sender.previous
-            && contest.is_some_and(|contest| now_ms < contest.retries_until_ms);
+        let is_retry =
+            Some(sender.sequence) == sender.previous && contest.is_some_and(|contest| now < contest.retries_until);
         // A new process starts at sequence number 0 or 1, so these numbers do not count as reused.
         if sender.connection == POLLS && sender.sequence > 1 && Some(sender.sequence) <= sender.previous && !is_retry {
-            let last_active_ms = contest.map_or(now_ms, |contest| contest.at_ms);
-            let contest = self.touch_contest(last_active_ms);
-            contest.retries_until_ms = now_ms.saturating_add(RETRY_WINDOW_MS);
+            let last_active_at = contest.map_or(now, |contest| contest.at);
+            let contest = self.touch_contest(last_active_at);
+            contest.retries_until = now + RETRY_WINDOW_MS;
             contest.reused = contest.reused.saturating_add(1);
         }
         if sender.fingerprint.is_none() {
@@ -317,12 +319,12 @@ impl Holder {
         if is_other && (self.has_sequence_break || sender.breaks_sequence() || clone_index.is_some()) {
             let returning_index = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
-                    && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
+                    && (is_recent(agent.at, now) || sender.sequence > agent.sequence)
             });
             if let Some(position) = returning_index {
-                self.restore_holder(sender.connection, position, sender.connection, now_ms);
+                self.restore_holder(sender.connection, position, sender.connection, now);
             } else {
-                self.displace(sender.connection, now_ms);
+                self.displace(sender.connection, now);
             }
         }
         if let Some(contest) = &mut self.contest {
@@ -333,27 +335,27 @@ impl Holder {
     }
 
     /// Handles a message from a connection that is not the holder.
-    fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now_ms: u64) -> Verdict {
+    fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now: BootTime) -> Verdict {
         // Another node always takes over, because the replicated log has already assigned the session to it.
         if sender.connection != OTHER_NODE {
             if are_different(sender.fingerprint, self.fingerprint)
                 && let Some(position) =
-                    self.find(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms))
+                    self.find(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at, now))
             {
-                return self.restore_holder(holder, position, sender.connection, now_ms);
+                return self.restore_holder(holder, position, sender.connection, now);
             }
             if let Some(position) = self.find(|agent| {
-                agent.connection == sender.connection && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
+                agent.connection == sender.connection && (agent.connection != POLLS || is_recent(agent.at, now))
             }) {
-                return self.handle_sign_of_life(holder, position, sender.fingerprint, now_ms);
+                return self.handle_sign_of_life(holder, position, sender.fingerprint, now);
             }
-            let alive_index = self.find(|agent| agent.alive_at_ms.is_some_and(|ms| is_recent(ms, now_ms)));
-            let just_displaced_index = self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
+            let alive_index = self.find(|agent| agent.alive_at.is_some_and(|at| is_recent(at, now)));
+            let just_displaced_index = self.find(|agent| now < agent.at + TAKEOVER_MS);
             if alive_index.and(just_displaced_index).is_some() {
                 return Verdict::Bystander;
             }
         }
-        self.displace(holder, now_ms);
+        self.displace(holder, now);
         self.set_holder(sender);
         Verdict::TakeOver { displaced: holder }
     }
@@ -364,20 +366,20 @@ impl Holder {
         holder: ConnectionKey,
         position: usize,
         fingerprint: Option<u64>,
-        now_ms: u64,
+        now: BootTime,
     ) -> Verdict {
-        let previous_holder = self.holder_as_displaced(holder, now_ms);
-        let contest = self.touch_contest(now_ms);
+        let previous_holder = self.holder_as_displaced(holder, now);
+        let contest = self.touch_contest(now);
         let Some(agent) = contest.displaced.get_mut(position) else {
             return Verdict::Bystander;
         };
         agent.fingerprint = fingerprint.or(agent.fingerprint);
         if !are_different(agent.fingerprint, previous_holder.fingerprint) {
-            if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
+            if now < agent.at + GRACE_MS {
                 return Verdict::Bystander;
             }
-            let last_alive_ms = agent.alive_at_ms.replace(now_ms);
-            if !last_alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)) {
+            let last_alive_at = agent.alive_at.replace(now);
+            if !last_alive_at.is_some_and(|at| is_recent(at, now)) {
                 return Verdict::Bystander;
             }
         }
@@ -386,7 +388,7 @@ impl Holder {
             let agent = contest.displaced.remove(position);
             return Verdict::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
         }
-        self.restore_holder(holder, position, connection, now_ms)
+        self.restore_holder(holder, position, connection, now)
     }
 
     /// Gives the uid back to the displaced agent at `position`, which now uses `connection`.
@@ -395,10 +397,10 @@ impl Holder {
         holder: ConnectionKey,
         position: usize,
         connection: ConnectionKey,
-        now_ms: u64,
+        now: BootTime,
     ) -> Verdict {
-        let previous_holder = self.holder_as_displaced(holder, now_ms);
-        let contest = self.touch_contest(now_ms);
+        let previous_holder = self.holder_as_displaced(holder, now);
+        let contest = self.touch_contest(now);
         let mut by_arrival = contest.displaced.split_off(position).into_iter();
         let Some(keeper) = by_arrival.next().map(|agent| Displaced { connection, ..agent }) else {
             return Verdict::Bystander;
@@ -418,9 +420,9 @@ impl Holder {
     }
 }
 
-/// Returns `true` if `at_ms` is less than [`CONTEST_MS`] ago.
-fn is_recent(at_ms: u64, now_ms: u64) -> bool {
-    now_ms < at_ms.saturating_add(CONTEST_MS)
+/// Returns `true` if `at` is less than [`CONTEST_MS`] ago.
+fn is_recent(at: BootTime, now: BootTime) -> bool {
+    now < at + CONTEST_MS
 }
 
 /// Returns `true` if both fingerprints are known and differ.

@@ -2,6 +2,7 @@
 //!
 //! Numbers such as C-065 refer to the checklist in `docs/conformance.md`.
 
+use ampora_time::{BootTime, WallTime};
 use proptest::prelude::*;
 
 use super::*;
@@ -29,14 +30,14 @@ fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sende
 /// Passes each step `(time in ms, sender, expected verdict)` to the holder and checks the verdict.
 fn assert_verdicts(holder: &mut Holder, steps: &[(u64, Sender, Verdict)]) {
     for (number, (at_ms, sender, expected)) in steps.iter().enumerate() {
-        assert_eq!(holder.message(*sender, *at_ms), *expected, "step {number}");
+        assert_eq!(holder.message(*sender, BootTime::from_ms(*at_ms)), *expected, "step {number}");
     }
 }
 
 /// C-065, C-066.
 #[test]
 fn new_uids_are_uuid_v7_of_the_given_time() {
-    let new_uid = uuid_v7(0x0123_4567_89AB, [0xFF; 10]);
+    let new_uid = uuid_v7(WallTime::from_ms(0x0123_4567_89AB), [0xFF; 10]);
     assert_eq!(new_uid.get_version_num(), 7);
     assert_eq!(new_uid.get_variant(), uuid::Variant::RFC4122);
     assert_eq!(new_uid.as_bytes()[..6], [0x01, 0x23, 0x45, 0x67, 0x89, 0xAB]);
@@ -46,20 +47,20 @@ fn new_uids_are_uuid_v7_of_the_given_time() {
 #[test]
 fn a_repeated_request_gets_the_same_uid_and_the_old_uid_resolves_to_it() {
     let mut aliases = Aliases::default();
-    assert_eq!(aliases.resolve(A, uid(1), 0), None);
-    assert_eq!(aliases.issue(&[Scope::Anywhere], uid(1), uid(7), 0), uid(7));
-    assert_eq!(aliases.issue(&[Scope::Anywhere], uid(1), uid(8), 1), uid(7));
-    assert_eq!(aliases.resolve(B, uid(1), 2), Some(uid(7)));
-    assert_eq!(aliases.resolve(B, uid(2), 2), None);
+    assert_eq!(aliases.resolve(A, uid(1), BootTime::ZERO), None);
+    assert_eq!(aliases.issue(&[Scope::Anywhere], uid(1), uid(7), BootTime::ZERO), uid(7));
+    assert_eq!(aliases.issue(&[Scope::Anywhere], uid(1), uid(8), BootTime::from_ms(1)), uid(7));
+    assert_eq!(aliases.resolve(B, uid(1), BootTime::from_ms(2)), Some(uid(7)));
+    assert_eq!(aliases.resolve(B, uid(2), BootTime::from_ms(2)), None);
 }
 
 #[test]
 fn an_alias_expires_ten_minutes_after_its_last_use() {
     let mut aliases = Aliases::default();
-    aliases.issue(&[Scope::Anywhere], uid(1), uid(7), 0);
-    assert_eq!(aliases.resolve(A, uid(1), ALIAS_MS - 1), Some(uid(7)));
-    assert_eq!(aliases.resolve(A, uid(1), 2 * ALIAS_MS - 2), Some(uid(7)));
-    assert_eq!(aliases.resolve(A, uid(1), 3 * ALIAS_MS - 2), None);
+    aliases.issue(&[Scope::Anywhere], uid(1), uid(7), BootTime::ZERO);
+    assert_eq!(aliases.resolve(A, uid(1), BootTime::from_ms(ALIAS_MS - 1)), Some(uid(7)));
+    assert_eq!(aliases.resolve(A, uid(1), BootTime::from_ms(2 * ALIAS_MS - 2)), Some(uid(7)));
+    assert_eq!(aliases.resolve(A, uid(1), BootTime::from_ms(3 * ALIAS_MS - 2)), None);
     assert!(aliases.is_empty());
 }
 
@@ -67,23 +68,23 @@ fn an_alias_expires_ten_minutes_after_its_last_use() {
 fn closing_a_connection_removes_its_alias_but_keeps_the_description_alias() {
     let mut aliases = Aliases::default();
     let scopes = [Scope::Connection(B), Scope::Description(200)];
-    aliases.issue(&scopes, uid(1), uid(7), 0);
-    assert_eq!(aliases.resolve(A, uid(1), 0), None);
-    assert_eq!(aliases.resolve(B, uid(1), 0), Some(uid(7)));
+    aliases.issue(&scopes, uid(1), uid(7), BootTime::ZERO);
+    assert_eq!(aliases.resolve(A, uid(1), BootTime::ZERO), None);
+    assert_eq!(aliases.resolve(B, uid(1), BootTime::ZERO), Some(uid(7)));
     aliases.connection_gone(B);
-    assert_eq!(aliases.resolve(B, uid(1), 0), None);
-    assert_eq!(aliases.issue(&[Scope::Connection(C), Scope::Description(200)], uid(1), uid(9), 0), uid(7));
-    assert_eq!(aliases.resolve(C, uid(1), 0), Some(uid(7)));
+    assert_eq!(aliases.resolve(B, uid(1), BootTime::ZERO), None);
+    assert_eq!(aliases.issue(&[Scope::Connection(C), Scope::Description(200)], uid(1), uid(9), BootTime::ZERO), uid(7));
+    assert_eq!(aliases.resolve(C, uid(1), BootTime::ZERO), Some(uid(7)));
 }
 
 #[test]
 fn the_least_recently_used_alias_is_removed_first() {
     let mut aliases = Aliases::with_limit(2);
-    aliases.issue(&[Scope::Anywhere], uid(1), uid(11), 0);
-    aliases.issue(&[Scope::Anywhere], uid(2), uid(12), 1);
-    aliases.resolve(A, uid(1), 2);
-    aliases.issue(&[Scope::Anywhere], uid(3), uid(13), 3);
-    let is_present: Vec<_> = (1..=3).map(|n| aliases.resolve(A, uid(n), 4).is_some()).collect();
+    aliases.issue(&[Scope::Anywhere], uid(1), uid(11), BootTime::ZERO);
+    aliases.issue(&[Scope::Anywhere], uid(2), uid(12), BootTime::from_ms(1));
+    aliases.resolve(A, uid(1), BootTime::from_ms(2));
+    aliases.issue(&[Scope::Anywhere], uid(3), uid(13), BootTime::from_ms(3));
+    let is_present: Vec<_> = (1..=3).map(|n| aliases.resolve(A, uid(n), BootTime::from_ms(4)).is_some()).collect();
     assert_eq!((aliases.len(), is_present), (2, vec![true, false, true]));
 }
 
@@ -178,10 +179,10 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
             (10_000, out_of_sequence(B, None), Verdict::TakeOver { displaced: A }),
         ],
     );
-    assert_eq!(holder.pong(B, 20_000), None);
-    assert_eq!(holder.pong(C, 20_000), None);
-    assert_eq!(holder.pong(A, 20_000), None);
-    assert_eq!(holder.pong(A, 50_000), Some(Verdict::Keep { newcomer: B, fingerprint: None }));
+    assert_eq!(holder.pong(B, BootTime::from_ms(20_000)), None);
+    assert_eq!(holder.pong(C, BootTime::from_ms(20_000)), None);
+    assert_eq!(holder.pong(A, BootTime::from_ms(20_000)), None);
+    assert_eq!(holder.pong(A, BootTime::from_ms(50_000)), Some(Verdict::Keep { newcomer: B, fingerprint: None }));
 }
 
 #[test]
@@ -233,8 +234,8 @@ fn a_description_can_change_repeatedly_while_the_sequence_continues() {
     let mut holder = Holder::default();
     assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)]);
     for (step, fingerprint) in [FINGERPRINT_B, FINGERPRINT_A, FINGERPRINT_B, FINGERPRINT_A].into_iter().enumerate() {
-        let now_ms = u64::try_from(step).unwrap();
-        assert_eq!(holder.message(in_sequence(A, fingerprint), now_ms), Verdict::Serve);
+        let now = BootTime::from_ms(u64::try_from(step).unwrap());
+        assert_eq!(holder.message(in_sequence(A, fingerprint), now), Verdict::Serve);
     }
 }
 
@@ -259,13 +260,13 @@ proptest! {
     #[test]
     fn a_single_agent_never_loses_its_uid(steps in prop::collection::vec((0_u64..100_000, any::<bool>(), any::<bool>()), 1..40)) {
         let mut holder = Holder::default();
-        let (mut now_ms, mut connection_id) = (0, 0);
+        let (mut now, mut connection_id) = (BootTime::ZERO, 0);
         for (pause_ms, reconnects, has_description) in steps {
-            now_ms += pause_ms;
+            now += pause_ms;
             connection_id += u64::from(reconnects);
             let fingerprint = if has_description { FINGERPRINT_A } else { None };
             let sender = Sender { connection: ConnectionKey(connection_id), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
-            let verdict = holder.message(sender, now_ms);
+            let verdict = holder.message(sender, now);
             prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);
         }
     }
@@ -273,12 +274,12 @@ proptest! {
     #[test]
     fn aliases_stay_within_their_limit(steps in prop::collection::vec((0_u64..200_000, 0_u64..4, 0_u128..9), 1..80)) {
         let mut aliases = Aliases::with_limit(5);
-        let mut now_ms = 0;
+        let mut now = BootTime::ZERO;
         for (pause_ms, key, old) in steps {
-            now_ms += pause_ms;
+            now += pause_ms;
             let scopes = [Scope::Connection(ConnectionKey(key)), Scope::Anywhere];
-            let new = aliases.issue(&scopes[..1 + usize::from(key % 2 == 0)], uid(old), uid(now_ms.into()), now_ms);
-            prop_assert_eq!(aliases.resolve(ConnectionKey(key), uid(old), now_ms), Some(new));
+            let new = aliases.issue(&scopes[..1 + usize::from(key % 2 == 0)], uid(old), uid(now.as_ms().into()), now);
+            prop_assert_eq!(aliases.resolve(ConnectionKey(key), uid(old), now), Some(new));
             prop_assert!(aliases.len() <= 5 && aliases.by_use.len() == aliases.len());
         }
     }

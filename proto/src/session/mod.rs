@@ -21,6 +21,7 @@ mod report;
 mod sequence;
 mod stored;
 
+use ampora_time::BootTime;
 use bytes::Bytes;
 pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS};
 use offers::{OfferState, Recipient};
@@ -54,8 +55,8 @@ pub enum Transport {
 
 /// The time and connection of a message, and the services of the node that are needed to process it.
 pub struct MessageContext<'a> {
-    /// The node's monotonic clock, in milliseconds.
-    pub now_ms: u64,
+    /// The current time.
+    pub now: BootTime,
     /// The connection that the message arrived on.
     pub connection: ConnectionKey,
     /// The transport of that connection.
@@ -167,7 +168,7 @@ impl Session {
             None
         } else {
             self.offers.message_received();
-            self.apply_report(&mut message, context.now_ms)
+            self.apply_report(&mut message, context.now)
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
         self.is_attached = !goodbye;
@@ -178,12 +179,12 @@ impl Session {
 
     /// Returns the next server-initiated message, over WebSocket only. Restart commands precede offers, and each
     /// command is sent in a message of its own (C-240).
-    pub fn next_unsolicited(&mut self, now_ms: u64) -> Option<Outgoing> {
+    pub fn next_unsolicited(&mut self, now: BootTime) -> Option<Outgoing> {
         if !self.can_initiate() {
             return None;
         }
         let uid = Bytes::copy_from_slice(self.uid.as_bytes());
-        if let Some(command) = self.next_restart(&uid, now_ms) {
+        if let Some(command) = self.next_restart(&uid, now) {
             return Some(command);
         }
         if let Some((id, custom)) = self.next_custom_message() {
@@ -194,15 +195,15 @@ impl Session {
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
-        let hash = self.take_offer(now_ms)?;
-        let instruction_ids = self.attach_pushes(hash, now_ms);
+        let hash = self.take_offer(now)?;
+        let instruction_ids = self.attach_pushes(hash, now);
         Some(Outgoing { message: outgoing::ack(uid), offer: Some(hash), instruction_ids })
     }
 
     /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
     /// is not needed, was made recently, or is refused by `allowed`, which reserves it from the node's budget.
-    pub fn queue_full_state_request(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
-        let is_requested = self.can_initiate() && self.sequence.take_full_state_request(now_ms, allowed);
+    pub fn queue_full_state_request(&mut self, now: BootTime, allowed: &mut dyn FnMut() -> bool) -> bool {
+        let is_requested = self.can_initiate() && self.sequence.take_full_state_request(now, allowed);
         self.full_state_due |= is_requested;
         is_requested
     }
@@ -226,12 +227,12 @@ impl Session {
     }
 
     /// Notes that a message was written completely. `offer` and `ids` are those of its [`Outgoing`].
-    pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[InstructionId], now_ms: u64) {
+    pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[InstructionId], now: BootTime) {
         if let Some(hash) = offer {
-            self.offers.record_written(hash, now_ms);
+            self.offers.record_written(hash, now);
         }
         if let Some(instructions) = &mut self.instructions {
-            instructions.record_written(ids, now_ms);
+            instructions.record_written(ids, now);
         }
     }
 
@@ -249,21 +250,21 @@ impl Session {
     }
 
     /// When to call [`Self::handle_timeout`] and then [`Self::next_unsolicited`]. A time in the past means immediately.
-    pub fn poll_timeout(&self) -> Option<u64> {
+    pub fn poll_timeout(&self) -> Option<BootTime> {
         let instructions = self.instructions.as_ref();
         let has_push = instructions.is_some_and(|queue| queue.has_pushes());
-        let instruction_ms = instructions.and_then(|queue| queue.next_deadline_ms());
-        let offer_ms = if self.can_initiate() { self.offers.due_at_ms(self.recipient(), has_push) } else { None };
-        instruction_ms.into_iter().chain(offer_ms).min()
+        let instruction_due_at = instructions.and_then(|queue| queue.next_deadline());
+        let offer_due_at = if self.can_initiate() { self.offers.due_at(self.recipient(), has_push) } else { None };
+        instruction_due_at.into_iter().chain(offer_due_at).min()
     }
 
     /// Ends instructions whose deadline has passed.
-    pub fn handle_timeout(&mut self, now_ms: u64) -> Vec<SessionEvent> {
+    pub fn handle_timeout(&mut self, now: BootTime) -> Vec<SessionEvent> {
         let mut events = Vec::new();
         if let Some(instructions) = &mut self.instructions {
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             let is_in_use = |hash| !reports_status || self.offers.is_in_use(hash);
-            instructions.expire(now_ms, is_in_use, self.health_error.as_deref());
+            instructions.expire(now, is_in_use, self.health_error.as_deref());
         }
         self.drain_events(&mut events);
         events
@@ -331,15 +332,15 @@ impl Session {
         context: &mut MessageContext<'_>,
         events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
-        let now_ms = context.now_ms;
+        let now = context.now;
         let may_instruct = self.is_owned && self.is_attached;
         let reply_may_instruct = may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
-        if reply_may_instruct && let Some(command) = self.next_restart(&uid, now_ms) {
+        if reply_may_instruct && let Some(command) = self.next_restart(&uid, now) {
             self.reply_had_offer = false;
             return command;
         }
         let mut message = outgoing::ack(uid);
-        if self.is_attached && self.sequence.take_full_state_request(now_ms, context.full_state_allowed) {
+        if self.is_attached && self.sequence.take_full_state_request(now, context.full_state_allowed) {
             message.flags |= outgoing::REPORT_FULL_STATE;
             events.push(SessionEvent::FullStateRequested);
         } else if self.is_attached
@@ -363,11 +364,11 @@ impl Session {
         } else if repeated && self.reply_had_offer {
             self.offers.hash_to_repeat()
         } else {
-            self.take_offer(now_ms)
+            self.take_offer(now)
         };
         self.reply_had_offer = offer.is_some();
         if let Some(hash) = offer {
-            instruction_ids.extend(self.attach_pushes(hash, now_ms));
+            instruction_ids.extend(self.attach_pushes(hash, now));
         }
         Outgoing { message, offer, instruction_ids }
     }
@@ -377,8 +378,8 @@ impl Session {
         self.is_owned && self.is_attached && self.transport == Transport::WebSocket
     }
 
-    fn next_restart(&mut self, uid: &Bytes, now_ms: u64) -> Option<Outgoing> {
-        let id = self.instructions.as_mut()?.next_restart(now_ms)?;
+    fn next_restart(&mut self, uid: &Bytes, now: BootTime) -> Option<Outgoing> {
+        let id = self.instructions.as_mut()?.next_restart(now)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() });
         Some(Outgoing { message, offer: None, instruction_ids: vec![id] })
@@ -388,18 +389,18 @@ impl Session {
         self.instructions.as_mut()?.next_message()
     }
 
-    fn take_offer(&mut self, now_ms: u64) -> Option<[u8; 32]> {
+    fn take_offer(&mut self, now: BootTime) -> Option<[u8; 32]> {
         let has_push = self.instructions.as_ref().is_some_and(|queue| queue.has_pushes());
-        self.offers.take_due(now_ms, self.recipient(), has_push)
+        self.offers.take_due(now, self.recipient(), has_push)
     }
 
     fn recipient(&self) -> Recipient {
         Recipient { capabilities: self.capabilities, transport: self.transport }
     }
 
-    fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+    fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<InstructionId> {
         match &mut self.instructions {
-            Some(instructions) => instructions.attach_pushes(hash, now_ms),
+            Some(instructions) => instructions.attach_pushes(hash, now),
             None => Vec::new(),
         }
     }

@@ -20,6 +20,8 @@
 //!
 //! For an agent that does not report its configuration status, the written hash counts as the reported one (C-124).
 
+use ampora_time::BootTime;
+
 use super::{StoredState, Transport};
 use crate::capabilities::agent;
 use crate::wire;
@@ -67,8 +69,8 @@ impl Recipient {
 enum Recovery {
     /// The agent has not been healthy since the failure.
     Pending,
-    /// The agent has been healthy since this time, in milliseconds.
-    HealthySince(u64),
+    /// The agent has been healthy since this time.
+    HealthySince(BootTime),
     /// The retry was made.
     Retried,
 }
@@ -111,7 +113,7 @@ impl FailedConfig {
 #[derive(Clone, Copy, Debug)]
 struct LastOffer {
     hash: [u8; 32],
-    at_ms: u64,
+    at: BootTime,
     /// How often the hash was offered; 0 if the offer was made in an earlier session.
     tries: u8,
     written: bool,
@@ -149,7 +151,8 @@ pub(super) struct OfferState {
 
 impl OfferState {
     pub(super) fn new(stored: &StoredState) -> Self {
-        let offered = stored.sent_hash.map(|hash| LastOffer { tries: 0, written: true, ..LastOffer::new(hash, 0) });
+        let offered =
+            stored.sent_hash.map(|hash| LastOffer { tries: 0, written: true, ..LastOffer::new(hash, BootTime::ZERO) });
         Self {
             desired: None,
             reported: stored.reported_hash.as_deref().map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
@@ -225,7 +228,7 @@ impl OfferState {
     }
 
     /// Notes that the agent became healthy, or reported health again after a failure.
-    pub(super) fn record_healthy(&mut self, now_ms: u64) {
+    pub(super) fn record_healthy(&mut self, now: BootTime) {
         let Some(failure) = &mut self.failure else {
             return;
         };
@@ -235,7 +238,7 @@ impl OfferState {
         if !self.reported_failed {
             self.failure = None;
         } else if failure.recovery == Recovery::Pending {
-            failure.recovery = Recovery::HealthySince(now_ms);
+            failure.recovery = Recovery::HealthySince(now);
         }
     }
 
@@ -279,12 +282,12 @@ impl OfferState {
         }
     }
 
-    pub(super) fn record_written(&mut self, hash: [u8; 32], now_ms: u64) {
+    pub(super) fn record_written(&mut self, hash: [u8; 32], now: BootTime) {
         if let Some(offered) = &mut self.offered
             && offered.hash == hash
         {
             offered.written = true;
-            offered.at_ms = now_ms;
+            offered.at = now;
         }
     }
 
@@ -300,7 +303,7 @@ impl OfferState {
         if let Some(failure) = &mut self.failure
             && failure.recovery == Recovery::Retried
         {
-            failure.recovery = Recovery::HealthySince(offered.at_ms);
+            failure.recovery = Recovery::HealthySince(offered.at);
         }
         self.offered = None;
     }
@@ -317,32 +320,32 @@ impl OfferState {
     }
 
     /// When to offer the desired hash: `None` for never, 0 for immediately. `has_push` means that a push is waiting.
-    pub(super) fn due_at_ms(&self, recipient: Recipient, has_push: bool) -> Option<u64> {
+    pub(super) fn due_at(&self, recipient: Recipient, has_push: bool) -> Option<BootTime> {
         let hash = self.desired?;
         let accepts_config = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
         if !accepts_config || self.is_desired_too_large() {
             return None;
         }
         if has_push {
-            return Some(0);
+            return Some(BootTime::ZERO);
         }
         if let Some(failure) = self.failure.as_ref().filter(|failure| failure.hash == hash) {
-            return self.recovered_at_ms(failure);
+            return self.recovered_at(failure);
         }
         if self.reported == ReportedHash::Hash(hash) && !self.is_status_outdated(hash) {
             return None;
         }
         match &self.offered {
-            Some(offered) if offered.hash == hash => offered.due_at_ms(recipient),
-            Some(_) | None => Some(0),
+            Some(offered) if offered.hash == hash => offered.due_at(recipient),
+            Some(_) | None => Some(BootTime::ZERO),
         }
     }
 
     /// Returns the time at which the agent has been healthy for long enough to retry the failed configuration.
-    fn recovered_at_ms(&self, failure: &FailedConfig) -> Option<u64> {
+    fn recovered_at(&self, failure: &FailedConfig) -> Option<BootTime> {
         let is_last_status = self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
         match failure.recovery {
-            Recovery::HealthySince(at_ms) if is_last_status => Some(at_ms.saturating_add(RECOVERED_AFTER_MS)),
+            Recovery::HealthySince(at) if is_last_status => Some(at + RECOVERED_AFTER_MS),
             Recovery::HealthySince(_) | Recovery::Pending | Recovery::Retried => None,
         }
     }
@@ -365,15 +368,15 @@ impl OfferState {
     }
 
     /// Returns the hash to offer with the next message, if an offer is due, and records the offer.
-    pub(super) fn take_due(&mut self, now_ms: u64, recipient: Recipient, has_push: bool) -> Option<[u8; 32]> {
-        let due_at_ms = self.due_at_ms(recipient, has_push)?;
-        if now_ms < due_at_ms {
+    pub(super) fn take_due(&mut self, now: BootTime, recipient: Recipient, has_push: bool) -> Option<[u8; 32]> {
+        let due_at = self.due_at(recipient, has_push)?;
+        if now < due_at {
             return None;
         }
         let hash = self.desired?;
         let previous = self.offered.filter(|offered| offered.hash == hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
-        let previous = previous.filter(|offered| !offered.ran_before_restart(now_ms));
+        let previous = previous.filter(|offered| !offered.ran_before_restart(now));
         let tries = previous.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
@@ -381,7 +384,7 @@ impl OfferState {
         {
             failure.recovery = Recovery::Retried;
         }
-        self.offered = Some(LastOffer { tries, ..LastOffer::new(hash, now_ms) });
+        self.offered = Some(LastOffer { tries, ..LastOffer::new(hash, now) });
         Some(hash)
     }
 
@@ -395,10 +398,10 @@ impl OfferState {
 }
 
 impl LastOffer {
-    fn new(hash: [u8; 32], at_ms: u64) -> Self {
+    fn new(hash: [u8; 32], at: BootTime) -> Self {
         Self {
             hash,
-            at_ms,
+            at,
             tries: 1,
             written: false,
             answered: false,
@@ -412,33 +415,33 @@ impl LastOffer {
     }
 
     /// Returns `true` if the agent applied the offer and then ran for a while before restarting.
-    fn ran_before_restart(&self, now_ms: u64) -> bool {
-        let age_ms = now_ms.saturating_sub(self.at_ms);
+    fn ran_before_restart(&self, now: BootTime) -> bool {
+        let age_ms = now.ms_since(self.at);
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
     }
 
     /// When to repeat this offer, by the table in the module documentation: `None` for never, 0 for immediately.
-    fn due_at_ms(&self, recipient: Recipient) -> Option<u64> {
-        let retry_at_ms = |tries: u8| self.at_ms.saturating_add(retry_delay_ms(tries));
+    fn due_at(&self, recipient: Recipient) -> Option<BootTime> {
+        let retry_at = |tries: u8| self.at + retry_delay_ms(tries);
         let is_polling = recipient.transport == Transport::Http;
         if !self.written {
-            Some(retry_at_ms(self.tries))
+            Some(retry_at(self.tries))
         } else if self.lost || self.superseded && recipient.reports_status() {
-            Some(if self.tries <= 1 { 0 } else { retry_at_ms(self.tries - 1) })
+            Some(if self.tries <= 1 { BootTime::ZERO } else { retry_at(self.tries - 1) })
         } else if !recipient.reports_status() {
             let is_repeated = is_polling && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
             let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));
-            is_repeated.then(|| self.at_ms.saturating_add(wait_ms))
+            is_repeated.then(|| self.at + wait_ms)
         } else if self.tries == 0 {
-            Some(0)
+            Some(BootTime::ZERO)
         } else if self.answered {
             None
         } else if !is_polling {
-            Some(retry_at_ms(self.tries))
+            Some(retry_at(self.tries))
         } else if self.tries == 1 {
-            Some(self.at_ms.saturating_add(OFFER_RETRY_POLL_MS))
+            Some(self.at + OFFER_RETRY_POLL_MS)
         } else {
-            Some(retry_at_ms(self.tries - 1))
+            Some(retry_at(self.tries - 1))
         }
     }
 }

@@ -4,6 +4,8 @@
 
 use std::collections::VecDeque;
 
+use ampora_time::BootTime;
+
 use super::SessionEvent;
 use crate::capabilities::agent;
 use crate::excerpt::excerpt;
@@ -44,7 +46,7 @@ pub enum InstructionError {
 struct SentRestart {
     id: InstructionId,
     /// The time at which it was written, or taken from the queue if it is not written yet.
-    since_ms: u64,
+    since: BootTime,
     written: bool,
     /// The agent reported bad health after the command was written.
     unhealthy_seen: bool,
@@ -55,7 +57,7 @@ struct SentPush {
     id: InstructionId,
     hash: [u8; 32],
     /// The time at which it was written, or taken from the queue if it is not written yet.
-    since_ms: u64,
+    since: BootTime,
     written: bool,
 }
 
@@ -160,9 +162,9 @@ impl InstructionQueue {
     }
 
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
-    pub(super) fn next_restart(&mut self, now_ms: u64) -> Option<InstructionId> {
+    pub(super) fn next_restart(&mut self, now: BootTime) -> Option<InstructionId> {
         let id = self.restarts.pop_front()?;
-        self.sent_restarts.push(SentRestart { id, since_ms: now_ms, written: false, unhealthy_seen: false });
+        self.sent_restarts.push(SentRestart { id, since: now, written: false, unhealthy_seen: false });
         Some(id)
     }
 
@@ -171,13 +173,13 @@ impl InstructionQueue {
     }
 
     /// Assigns all waiting pushes to an offer of `hash` that is about to be sent.
-    pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+    pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<InstructionId> {
         let ids = std::mem::take(&mut self.pushes);
-        self.sent_pushes.extend(ids.iter().map(|id| SentPush { id: *id, hash, since_ms: now_ms, written: false }));
+        self.sent_pushes.extend(ids.iter().map(|id| SentPush { id: *id, hash, since: now, written: false }));
         ids
     }
 
-    pub(super) fn record_written(&mut self, ids: &[InstructionId], now_ms: u64) {
+    pub(super) fn record_written(&mut self, ids: &[InstructionId], now: BootTime) {
         let events = &mut self.events;
         self.unwritten_messages.retain(|id| {
             let written = ids.contains(id);
@@ -188,11 +190,11 @@ impl InstructionQueue {
         });
         for sent in self.sent_restarts.iter_mut().filter(|sent| ids.contains(&sent.id)) {
             sent.written = true;
-            sent.since_ms = now_ms;
+            sent.since = now;
         }
         for sent in self.sent_pushes.iter_mut().filter(|sent| ids.contains(&sent.id)) {
             sent.written = true;
-            sent.since_ms = now_ms;
+            sent.since = now;
         }
     }
 
@@ -287,17 +289,22 @@ impl InstructionQueue {
     ///
     /// `is_in_use` returns whether the agent uses a hash. `health_error` is the error text of an unhealthy agent.
     /// Health matters because a supervisor reports APPLIED for an unchanged hash even while its collector crashes.
-    pub(super) fn expire(&mut self, now_ms: u64, is_in_use: impl Fn([u8; 32]) -> bool, health_error: Option<&String>) {
+    pub(super) fn expire(
+        &mut self,
+        now: BootTime,
+        is_in_use: impl Fn([u8; 32]) -> bool,
+        health_error: Option<&String>,
+    ) {
         let events = &mut self.events;
         self.sent_restarts.retain(|sent| {
-            let is_expired = now_ms >= sent.since_ms.saturating_add(RESTART_CONFIRM_MS);
+            let is_expired = now >= sent.since + RESTART_CONFIRM_MS;
             if is_expired {
                 events.push(SessionEvent::RestartTimedOut(sent.id));
             }
             !is_expired
         });
         self.sent_pushes.retain(|sent| {
-            let is_expired = now_ms >= sent.since_ms.saturating_add(PUSH_CONFIRM_MS);
+            let is_expired = now >= sent.since + PUSH_CONFIRM_MS;
             if is_expired {
                 events.push(match health_error {
                     _ if !sent.written || !is_in_use(sent.hash) => SessionEvent::PushUnconfirmed(sent.id),
@@ -310,12 +317,12 @@ impl InstructionQueue {
     }
 
     /// The earliest deadline of a sent restart or push, or 0 if events wait to be fetched.
-    pub(super) fn next_deadline_ms(&self) -> Option<u64> {
+    pub(super) fn next_deadline(&self) -> Option<BootTime> {
         if !self.events.is_empty() {
-            return Some(0);
+            return Some(BootTime::ZERO);
         }
-        let restarts = self.sent_restarts.iter().map(|sent| sent.since_ms.saturating_add(RESTART_CONFIRM_MS));
-        let pushes = self.sent_pushes.iter().map(|sent| sent.since_ms.saturating_add(PUSH_CONFIRM_MS));
+        let restarts = self.sent_restarts.iter().map(|sent| sent.since + RESTART_CONFIRM_MS);
+        let pushes = self.sent_pushes.iter().map(|sent| sent.since + PUSH_CONFIRM_MS);
         restarts.chain(pushes).min()
     }
 

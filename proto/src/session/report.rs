@@ -1,5 +1,7 @@
 //! Extracts what an agent reports in one message.
 
+use ampora_time::BootTime;
+
 use super::queue::still_unhealthy;
 use super::{MessageContext, Session, box_if_not_empty};
 use crate::capabilities::agent;
@@ -66,7 +68,7 @@ pub(super) fn is_complete(message: &wire::AgentToServer, capabilities: u64) -> b
 
 impl Session {
     /// Updates the session from the parts of a message, and returns those parts as a report.
-    pub(super) fn apply_report(&mut self, message: &mut wire::AgentToServer, now_ms: u64) -> Option<Box<Report>> {
+    pub(super) fn apply_report(&mut self, message: &mut wire::AgentToServer, now: BootTime) -> Option<Box<Report>> {
         if let Some(custom) = &message.custom_capabilities {
             self.custom_capabilities = box_if_not_empty(&custom.capabilities);
             self.has_more_custom_capabilities = false;
@@ -90,7 +92,7 @@ impl Session {
             if !health.healthy {
                 self.offers.record_unhealthy();
             } else if was_unhealthy || message.remote_config_status.is_none() {
-                self.offers.record_healthy(now_ms);
+                self.offers.record_healthy(now);
             }
             if let Some(instructions) = &mut self.instructions {
                 instructions.record_health(health.healthy);

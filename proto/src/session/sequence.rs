@@ -1,5 +1,7 @@
 //! Tracks sequence numbers, and decides when to request an agent's full state.
 
+use ampora_time::BootTime;
+
 use super::{Session, StoredState};
 
 /// The delay before a request for the full state is repeated. An agent answers within milliseconds, or with its next
@@ -63,8 +65,8 @@ pub(super) struct SequenceTracker {
     digest: u64,
     /// Data of the agent is missing, so its full state is needed.
     needs_full_state: bool,
-    requested_at_ms: u64,
-    /// How long after `requested_at_ms` the request may be repeated; 0 if no request is open.
+    requested_at: BootTime,
+    /// How long after `requested_at` the request may be repeated; 0 if no request is open.
     wait_ms: u64,
 }
 
@@ -74,7 +76,7 @@ impl SequenceTracker {
             last: stored.last_sequence.filter(|_| stored.known),
             digest: 0,
             needs_full_state: stored.known && !stored.has_description,
-            requested_at_ms: 0,
+            requested_at: BootTime::ZERO,
             wait_ms: 0,
         }
     }
@@ -132,12 +134,12 @@ impl SequenceTracker {
 
     /// Returns `true` if the reply must request the full state: it is needed, the delay has passed, and
     /// `try_reserve` grants a request from the node's budget. The request is then recorded as made.
-    pub(super) fn take_full_state_request(&mut self, now_ms: u64, try_reserve: &mut dyn FnMut() -> bool) -> bool {
-        let is_too_soon = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
+    pub(super) fn take_full_state_request(&mut self, now: BootTime, try_reserve: &mut dyn FnMut() -> bool) -> bool {
+        let is_too_soon = now < self.requested_at + self.wait_ms;
         if !self.needs_full_state || is_too_soon && self.wait_ms != 0 || !try_reserve() {
             return false;
         }
-        self.requested_at_ms = now_ms;
+        self.requested_at = now;
         self.wait_ms = match self.wait_ms {
             0 => FULL_STATE_FIRST_MS,
             wait_ms => (wait_ms * 2).min(FULL_STATE_MAX_MS),

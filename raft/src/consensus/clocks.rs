@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use ampora_time::WallTime;
 use futures_util::future::join_all;
 
 use super::handle::Consensus;
@@ -34,51 +35,51 @@ impl Consensus {
     /// Compares the clocks of all voters. A single node uses its own clock.
     pub async fn clocks(&self) -> ClockComparison {
         let status = self.status();
-        let own_ms = self.clock.wall_ms();
+        let own_time = self.clock.wall_time();
         let is_alone = status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
         if is_alone {
-            return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
+            return compare_clocks(own_time, &[(status.node, own_time)], 1);
         }
         let others = status.voters.iter().filter(|voter| **voter != status.node);
         let calls = others.map(|voter| async move {
             let request = RaftRequest::member_state();
             let call = self.network.call(*voter, request, REQUEST_TIMEOUT);
             let response = tokio::time::timeout(REQUEST_TIMEOUT, call).await.ok()?.ok()?;
-            Some((*voter, response.into_member_state()?.wall_ms))
+            Some((*voter, response.into_member_state()?.wall_time))
         });
         let responses = join_all(calls).await;
         let mut clocks: Vec<_> = responses.into_iter().flatten().collect();
-        let own_ms = self.clock.wall_ms();
-        clocks.push((status.node, own_ms));
-        compare_clocks(own_ms, &clocks, status.voters.len())
+        let own_time = self.clock.wall_time();
+        clocks.push((status.node, own_time));
+        compare_clocks(own_time, &clocks, status.voters.len())
     }
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.
     ///
     /// `begins` means that this leader was just elected.
     pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> NoteClock {
-        let wall_ms = self.clock.wall_ms().saturating_add_signed(correction_ms);
-        NoteClock { begins, wall_ms }
+        let wall_time = self.clock.wall_time().offset_by(correction_ms);
+        NoteClock { begins, wall_time }
     }
 }
 
 /// Finds the time on which a majority of the voters agrees. A voter that did not respond counts as disagreeing.
-fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voter_count: usize) -> ClockComparison {
-    let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
-    let count_agreeing = |reference: u64| clocks.iter().filter(|(_, clock)| is_near(*clock, reference)).count();
+fn compare_clocks(own_time: WallTime, clocks: &[(NodeId, WallTime)], voter_count: usize) -> ClockComparison {
+    let is_near = |a: WallTime, b: WallTime| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
+    let count_agreeing = |reference: WallTime| clocks.iter().filter(|(_, clock)| is_near(*clock, reference)).count();
     let times = clocks.iter().map(|(_, clock)| *clock);
-    let agreed_ms = times.filter(|clock| count_agreeing(*clock) > voter_count / 2).min();
-    let offset_ms = |clock: u64, reference: u64| {
-        let difference = i128::from(clock) - i128::from(reference);
+    let agreed_time = times.filter(|clock| count_agreeing(*clock) > voter_count / 2).min();
+    let offset_ms = |clock: WallTime, reference: WallTime| {
+        let difference = i128::from(clock.as_ms()) - i128::from(reference.as_ms());
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
-    let reference_ms = agreed_ms.unwrap_or(own_ms);
+    let reference_time = agreed_time.unwrap_or(own_time);
     // Without a majority, all clocks are reported as wrong if any of them differs from this node's clock.
-    let is_disputed = count_agreeing(own_ms) < clocks.len();
-    let wrong = clocks.iter().filter(|(_, clock)| agreed_ms.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
+    let is_disputed = count_agreeing(own_time) < clocks.len();
+    let wrong = clocks.iter().filter(|(_, clock)| agreed_time.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
     ClockComparison {
-        correction_ms: agreed_ms.map(|agreed_ms| offset_ms(agreed_ms, own_ms)),
-        wrong: wrong.map(|(node, clock)| (*node, offset_ms(*clock, reference_ms))).collect(),
+        correction_ms: agreed_time.map(|agreed_time| offset_ms(agreed_time, own_time)),
+        wrong: wrong.map(|(node, clock)| (*node, offset_ms(*clock, reference_time))).collect(),
     }
 }
 
@@ -87,10 +88,10 @@ mod tests {
     use super::*;
 
     const DAY: u64 = 86_400_000;
-    const NOW: u64 = 20_000 * DAY;
+    const NOW: WallTime = WallTime::from_ms(20_000 * DAY);
 
     /// Returns the correction for node 1, and the nodes whose clocks are wrong.
-    fn correction_and_outliers(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
+    fn correction_and_outliers(own: WallTime, others: &[WallTime], voters: usize) -> (Option<i64>, Vec<u64>) {
         let clocks = (2..).zip(others).map(|(node, clock)| (NodeId(node), *clock));
         let clocks: Vec<_> = [(NodeId(1), own)].into_iter().chain(clocks).collect();
         let comparison = compare_clocks(own, &clocks, voters);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use ampora_time::{Clock, FleetTime};
 use arc_swap::ArcSwap;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -30,7 +31,7 @@ use super::type_config::{Runtime, TypeConfig};
 use crate::fleet::Fleet;
 use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
-use crate::time::{Clock, Stamper};
+use crate::time::Stamper;
 
 /// The maximum number of purge steps per [`STAMP_PERIOD`]. Each step removes 4 MiB or 512 entries, so purging outpaces
 /// the log's growth.
@@ -205,8 +206,8 @@ impl Consensus {
     }
 
     /// Returns the current fleet time. It stands still while this node is not the leader.
-    pub fn fleet_time_ms(&self) -> u64 {
-        let applied_ms = self.view.load().fleet.meta().time_ms;
+    pub fn fleet_time(&self) -> FleetTime {
+        let applied_time = self.view.load().fleet.meta().fleet_time;
         let (term, is_leader) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -215,17 +216,17 @@ impl Consensus {
         let mut stamper = self.stamper.lock();
         if !is_leader {
             *stamper = None;
-            return applied_ms;
+            return applied_time;
         }
         if mutants::is_active(Mutant::WallClock) {
-            return self.clock.wall_ms();
+            return FleetTime::from_ms(self.clock.wall_time().as_ms());
         }
-        let boot_ms = self.clock.boot_ms();
+        let boot_time = self.clock.boot_time();
         match &mut *stamper {
-            Some((stamper_term, stamper)) if *stamper_term == term => stamper.stamp(boot_ms),
+            Some((stamper_term, stamper)) if *stamper_term == term => stamper.stamp(boot_time),
             other => {
-                let mut fresh = Stamper::new(applied_ms, boot_ms);
-                let stamp = fresh.stamp(boot_ms);
+                let mut fresh = Stamper::new(applied_time, boot_time);
+                let stamp = fresh.stamp(boot_time);
                 *other = Some((term, fresh));
                 stamp
             }
@@ -239,7 +240,7 @@ impl Consensus {
         loop {
             interval.tick().await;
             // Reading fleet time also advances it.
-            self.fleet_time_ms();
+            self.fleet_time();
             if self.purge_surplus().await.is_err() {
                 // `Consensus::failed` reports the failure.
                 return;

@@ -3,6 +3,8 @@
 //! The starting node checks that no other process with its identity is renewing its liveness lease, and that its log
 //! has all entries that it confirmed. If entries are missing, it gives up its vote and rejoins with an empty log.
 
+use ampora_time::FleetTime;
+
 use super::handle::Consensus;
 use super::propose::unexpected_response;
 use super::status::RaftStatus;
@@ -75,8 +77,8 @@ impl Consensus {
             has_leader: status.quorum,
             confirmed_index: fleet.confirmed(node).max(matched),
             is_live: fleet.node(node).is_some_and(|record| record.live),
-            lease_ends_ms: fleet.liveness(node).map_or(0, |lease| lease.expires_ms),
-            wall_ms: self.clock.wall_ms(),
+            lease_ends_at: fleet.liveness(node).map_or(FleetTime::ZERO, |lease| lease.expires_at),
+            wall_time: self.clock.wall_time(),
             address: fleet.peer(node).map(|peer| peer.address.clone()),
         }
     }
@@ -123,6 +125,8 @@ fn can_commit_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Resul
 mod tests {
     use std::sync::Arc;
 
+    use ampora_time::WallTime;
+
     use super::*;
     use crate::proposal::{Entry, Origin, Proposal, RegisterNode};
 
@@ -131,8 +135,8 @@ mod tests {
         for (index, node) in (1..).zip(live) {
             let text: Arc<str> = "n".into();
             let entry = Entry {
-                time_ms: 1,
-                wall_ms: 1,
+                fleet_time: FleetTime::from_ms(1),
+                wall_time: WallTime::from_ms(1),
                 origin: Origin { actor: text.clone(), request_id: text.clone(), idempotency: None },
                 proposal: Proposal::RegisterNode(RegisterNode {
                     node: NodeId(*node),

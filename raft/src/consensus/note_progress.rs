@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_time::BootTime;
+
 use super::handle::Consensus;
 use super::status::RaftStatus;
 use crate::fleet::Fleet;
@@ -28,9 +30,9 @@ const DIGEST_PERIOD_MS: u64 = 300_000;
 #[derive(Debug, Default)]
 struct RecordedProgress {
     /// Boot time at which progress was last recorded.
-    recorded_ms: Option<u64>,
+    recorded_at: Option<BootTime>,
     /// When the last digest was requested, and which nodes and epochs were live then.
-    digest_request: Option<(u64, Vec<(NodeId, Epoch)>)>,
+    digest_request: Option<(BootTime, Vec<(NodeId, Epoch)>)>,
     /// The log index at which the last recorded digest was computed.
     digest_index: u64,
 }
@@ -40,26 +42,26 @@ impl RecordedProgress {
     /// with the log index at which it was computed.
     fn take_due(
         &mut self,
-        now_ms: u64,
+        now: BootTime,
         status: &RaftStatus,
         fleet: &Fleet,
         own_digest: Option<(u64, u128)>,
     ) -> Option<NoteProgress> {
-        let has_elapsed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
+        let has_elapsed = |since: BootTime, period_ms| now.ms_since(since) >= period_ms;
         let live_epochs = fleet.nodes().filter(|node| node.live);
         let live_epochs: Vec<_> = live_epochs.map(|node| (node.id, node.epoch)).collect();
-        let is_digest_current = self.digest_request.as_ref().is_some_and(|(requested_ms, requested_epochs)| {
-            *requested_epochs == live_epochs && !has_elapsed(*requested_ms, DIGEST_PERIOD_MS)
+        let is_digest_current = self.digest_request.as_ref().is_some_and(|(requested_at, requested_epochs)| {
+            *requested_epochs == live_epochs && !has_elapsed(*requested_at, DIGEST_PERIOD_MS)
         });
         let takes_digest = !is_digest_current && all_run_same_version(fleet);
         let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
-        let is_due = self.recorded_ms.is_none_or(|recorded_ms| has_elapsed(recorded_ms, RECORD_PERIOD_MS));
+        let is_due = self.recorded_at.is_none_or(|recorded_at| has_elapsed(recorded_at, RECORD_PERIOD_MS));
         if !is_due && !takes_digest && digest.is_none() {
             return None;
         }
-        self.recorded_ms = Some(now_ms);
+        self.recorded_at = Some(now);
         if takes_digest {
-            self.digest_request = Some((now_ms, live_epochs));
+            self.digest_request = Some((now, live_epochs));
         }
         if let Some((index, _)) = digest {
             self.digest_index = index;
@@ -105,8 +107,8 @@ impl Consensus {
             if is_alone {
                 continue;
             }
-            let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own_digest());
-            let Some(note) = recorded.take_due(now_ms, &status, &view.fleet, own_digest) else {
+            let (now, own_digest) = (self.clock.boot_time(), self.agreement.own_digest());
+            let Some(note) = recorded.take_due(now, &status, &view.fleet, own_digest) else {
                 continue;
             };
             match self.propose_as_leader(note).await {
@@ -149,16 +151,16 @@ mod tests {
     #[test]
     fn a_new_leader_requests_a_digest_and_records_the_result_once() {
         let (mut recorded, fleet, status) = (RecordedProgress::default(), Fleet::default(), status());
-        let mut next = |now_ms, own_digest| recorded.take_due(now_ms, &status, &fleet, own_digest);
-        let first = next(0, None).unwrap();
+        let mut next = |now, own_digest| recorded.take_due(now, &status, &fleet, own_digest);
+        let first = next(BootTime::ZERO, None).unwrap();
         assert!(first.takes_digest && first.digest.is_none());
-        assert_eq!(next(1_000, None), None);
-        let second = next(2_000, Some((7, 1))).unwrap();
+        assert_eq!(next(BootTime::from_ms(1_000), None), None);
+        let second = next(BootTime::from_ms(2_000), Some((7, 1))).unwrap();
         assert_eq!((second.digest, second.takes_digest), (Some((7, 1)), false));
-        assert_eq!(next(3_000, Some((7, 1))), None);
-        let third = next(2_000 + RECORD_PERIOD_MS, Some((7, 1))).unwrap();
+        assert_eq!(next(BootTime::from_ms(3_000), Some((7, 1))), None);
+        let third = next(BootTime::from_ms(2_000 + RECORD_PERIOD_MS), Some((7, 1))).unwrap();
         assert_eq!((third.digest, third.takes_digest), (None, false));
-        let later = next(DIGEST_PERIOD_MS, Some((7, 1))).unwrap();
+        let later = next(BootTime::from_ms(DIGEST_PERIOD_MS), Some((7, 1))).unwrap();
         assert!(later.takes_digest);
     }
 }

@@ -69,7 +69,7 @@ impl Consensus {
     /// # Errors
     /// See [`Self::propose`].
     pub async fn submit(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
-        let start_ms = self.clock.boot_ms();
+        let started_at = self.clock.boot_time();
         let mut pause = RETRY_FIRST;
         let result = loop {
             let attempt = match self.remote_leader() {
@@ -78,7 +78,7 @@ impl Consensus {
             };
             // After `NotLeader`, the proposal has had no effect, so it is safe to try again after an election.
             let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
-            let waited_ms = self.clock.boot_ms().saturating_sub(start_ms);
+            let waited_ms = self.clock.boot_time().ms_since(started_at);
             if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
                 break attempt;
             }
@@ -88,7 +88,7 @@ impl Consensus {
         if let Ok(committed) = &result {
             self.wait_applied(committed.index).await;
         }
-        let took_ms = self.clock.boot_ms().saturating_sub(start_ms);
+        let took_ms = self.clock.boot_time().ms_since(started_at);
         self.timings.record_proposal(Duration::from_millis(took_ms));
         result
     }
@@ -167,7 +167,7 @@ impl Consensus {
 
     /// Creates an entry with the current fleet time and wall time.
     fn new_entry(&self, origin: Origin, proposal: Proposal) -> Entry {
-        Entry { time_ms: self.fleet_time_ms(), wall_ms: self.clock.wall_ms(), origin, proposal }
+        Entry { fleet_time: self.fleet_time(), wall_time: self.clock.wall_time(), origin, proposal }
     }
 
     /// Appends the entry to the log, and waits for its outcome. Each attempt gives the entry a new time.

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_time::BootTime;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, RaftMetrics};
 
@@ -108,7 +109,7 @@ impl Consensus {
 
     /// Milliseconds since a quorum confirmed this leader, or since the last message from the leader.
     fn ms_since_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
-        let now_ms = self.clock.boot_ms();
+        let now = self.clock.boot_time();
         if metrics.current_leader == Some(metrics.id) {
             let elapsed = if metrics.membership_config.voter_ids().eq([metrics.id]) {
                 Some(Duration::ZERO)
@@ -119,11 +120,11 @@ impl Consensus {
             // known time is therefore stored. The stored time is also used after this node has stopped leading.
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-                let acked_ms = now_ms.saturating_sub(elapsed_ms).max(1);
-                self.contact_ms.fetch_max(acked_ms, Ordering::Relaxed);
+                let acked_at = now - elapsed_ms;
+                self.contact_ms.fetch_max(acked_at.as_ms().max(1), Ordering::Relaxed);
             }
         }
         let contact_ms = self.contact_ms.load(Ordering::Relaxed);
-        (contact_ms > 0).then(|| now_ms.saturating_sub(contact_ms))
+        (contact_ms > 0).then(|| now.ms_since(BootTime::from_ms(contact_ms)))
     }
 }

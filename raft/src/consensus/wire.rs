@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -190,9 +191,9 @@ pub struct MemberState {
     pub is_live: bool,
     /// Fleet time at which the requesting node's lease ends. The value increases while another process renews the
     /// lease.
-    pub lease_ends_ms: u64,
+    pub lease_ends_at: FleetTime,
     /// The wall clock of the responding node.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// The address of the requesting node, as known to the fleet.
     pub address: Option<Arc<str>>,
 }

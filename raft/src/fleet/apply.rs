@@ -17,10 +17,10 @@ impl Fleet {
     /// rejected entry only advances fleet time.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
         let meta_before = self.meta.clone();
-        if entry.time_ms > self.meta.time_ms {
-            self.meta_mut().time_ms = entry.time_ms;
+        if entry.fleet_time > self.meta.fleet_time {
+            self.meta_mut().fleet_time = entry.fleet_time;
         }
-        let mut cx = Context::new(index, self.meta.time_ms, self.deadline_time(self.meta.time_ms), entry);
+        let mut cx = Context::new(index, self.meta.fleet_time, self.deadline_time(self.meta.fleet_time), entry);
         let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),
@@ -50,7 +50,7 @@ impl Fleet {
     /// Stores the outcome for an idempotency key. If there are too many keys, the oldest is removed.
     fn store_outcome(&mut self, cx: &mut Context<'_>, idempotency: &Idempotency, outcome: &Outcome) {
         let row =
-            IdempotencyRow { digest: idempotency.digest, outcome: outcome.clone(), index: cx.index, at_ms: cx.time_ms };
+            IdempotencyRow { digest: idempotency.digest, outcome: outcome.clone(), index: cx.index, at: cx.fleet_time };
         self.put_idempotency_key(cx, Arc::clone(&idempotency.key), row);
         if self.idempotency_keys.len() > IDEMPOTENCY_MAX {
             self.drop_oldest_idempotency_key(cx);

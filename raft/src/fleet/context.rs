@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
+
 use super::Applied;
 use super::audit::{AuditedChange, Json};
 use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX, TEXT_BYTES_MAX};
@@ -14,19 +16,18 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
-use crate::time::DeadlineTime;
 
 /// The context of one entry.
 pub struct Context<'a> {
     /// The log index of the entry.
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
-    pub(super) time_ms: u64,
+    pub(super) fleet_time: FleetTime,
     /// The current deadline time: fleet time plus the periods without a leader. Deadlines set by operators are
     /// compared with it.
     pub(super) deadline_time: DeadlineTime,
     /// The leader's wall clock, for display.
-    pub(super) wall_ms: u64,
+    pub(super) wall_time: WallTime,
     /// The actor that made the proposal.
     pub(super) actor: &'a Arc<str>,
     /// The id of the request.
@@ -45,12 +46,12 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn new(index: u64, time_ms: u64, deadline_time: DeadlineTime, entry: &'a Entry) -> Self {
+    pub(super) fn new(index: u64, fleet_time: FleetTime, deadline_time: DeadlineTime, entry: &'a Entry) -> Self {
         Self {
             index,
-            time_ms,
+            fleet_time,
             deadline_time,
-            wall_ms: entry.wall_ms,
+            wall_time: entry.wall_time,
             actor: &entry.origin.actor,
             request_id: &entry.origin.request_id,
             client_address: None,

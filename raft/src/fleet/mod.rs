@@ -43,6 +43,7 @@ use std::sync::Arc;
 
 pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use agents::search::{Search, SearchStep};
+use ampora_time::DeadlineTime;
 pub use backups::restore::{RESTORE_OFFSET, Restore};
 pub(crate) use context::Context;
 pub use diff::changed_keys;
@@ -61,7 +62,6 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::rows::{Row, RowKey};
-use crate::time::DeadlineTime;
 
 /// The number of elements per leaf of the persistent maps.
 ///

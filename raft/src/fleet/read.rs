@@ -3,13 +3,14 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, FleetTime};
+
 use super::Fleet;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
     AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, Rollout, RolloutRules,
     Session, Token, VersionRef,
 };
-use crate::time::DeadlineTime;
 
 const MIN_UID: InstanceUid = InstanceUid::nil();
 const MAX_UID: InstanceUid = InstanceUid::max();
@@ -113,21 +114,21 @@ impl Fleet {
             let rollout = self.rollouts.get(name)?;
             let candidate = rollout.candidate.as_ref()?;
             let group = self.groups.get(name)?;
-            candidate.settled_at_ms.is_none().then_some((group, rollout, candidate))
+            candidate.settled_at.is_none().then_some((group, rollout, candidate))
         })
     }
 
     /// Iterates over the groups with a candidate, which is a version whose failures are being counted.
     ///
     /// A version is a candidate during its rollout, and for `confirm_timeout_ms` after it has settled.
-    pub fn candidates(&self, time_ms: u64) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
+    pub fn candidates(&self, fleet_time: FleetTime) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
         let timeout_ms = self.rollout_rules().confirm_timeout_ms;
         (&self.derived.candidates).into_iter().filter_map(move |(_, name)| {
             let rollout = self.rollouts.get(name)?;
             let candidate = rollout.candidate.as_ref()?;
             let group = self.groups.get(name)?;
-            let settled_ms = candidate.settled_at_ms.unwrap_or(time_ms);
-            (time_ms <= settled_ms.saturating_add(timeout_ms)).then_some((group, rollout, candidate))
+            let settled_at = candidate.settled_at.unwrap_or(fleet_time);
+            (fleet_time <= settled_at + timeout_ms).then_some((group, rollout, candidate))
         })
     }
 

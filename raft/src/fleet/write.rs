@@ -137,7 +137,7 @@ impl Fleet {
         change(dispatch);
         let unfinished = dispatch.counts.queued + dispatch.counts.sent;
         if unfinished == 0 && dispatch.state == DispatchState::Active {
-            dispatch.state = DispatchState::Done { finished_ms: cx.wall_ms, finished_at_ms: cx.time_ms };
+            dispatch.state = DispatchState::Done { finished_at: cx.wall_time, finished_at_fleet: cx.fleet_time };
         }
         self.derived.index_dispatch(dispatch);
         cx.dispatch_changed(id);

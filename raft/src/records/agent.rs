@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Health;
@@ -42,9 +43,9 @@ pub struct AgentRecord {
     /// How the last session ended; `None` while there is a session.
     pub released: Option<Box<Released>>,
     /// Wall time at which the agent first connected, for display.
-    pub first_seen_ms: u64,
+    pub first_seen: WallTime,
     /// Wall time of the last change, for display. Changes to the session do not count.
-    pub last_change_ms: u64,
+    pub last_change: WallTime,
     /// Names of the custom capabilities that the agent announced.
     pub custom_capabilities: Vec<Arc<str>>,
 }
@@ -247,9 +248,9 @@ pub struct Released {
     /// Why the session ended.
     pub reason: ReleaseReason,
     /// Fleet time of the end.
-    pub at_ms: u64,
+    pub at: FleetTime,
     /// Wall time of the end, for display.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// The last sequence number received, if the session ended cleanly.
     pub last_sequence: Option<u64>,
 }
@@ -261,7 +262,7 @@ pub struct AgentUpdate {
     pub description: Option<Arc<Description>>,
     /// New capability bits, never 0.
     pub capabilities: Option<u64>,
-    /// A new health summary. `apply` keeps the old `since_ms` if `healthy` did not change.
+    /// A new health summary. `apply` keeps the old `since` if `healthy` did not change.
     pub health: Option<Health>,
     /// A new remote configuration status.
     pub config: Option<ConfigReport>,

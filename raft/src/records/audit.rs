@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-
-use crate::time::DeadlineTime;
 
 /// The head of the audit chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,8 +26,8 @@ pub struct AuditRecord {
     pub seq: u64,
     /// The log index of the entry that made the change.
     pub index: u64,
-    /// Wall time in milliseconds since 1970, for display.
-    pub at_ms: u64,
+    /// Wall time of the change, for display.
+    pub at: WallTime,
     /// Deadline time, for retention.
     pub deadline_time: DeadlineTime,
     /// The name of the token that the operator used.
@@ -63,7 +62,7 @@ impl AuditRecord {
     pub fn digest(&self) -> [u8; 32] {
         let mut sha = Sha256::new();
         sha.update(self.previous);
-        let numbers = [self.seq, self.index, self.at_ms, self.deadline_time.as_ms()];
+        let numbers = [self.seq, self.index, self.at.as_ms(), self.deadline_time.as_ms()];
         let numbers = numbers.map(|number| number.to_string());
         let texts = [&self.actor, &self.from, &self.request_id, &self.action, &self.target, &self.before, &self.after];
         let fields = numbers.iter().map(|number| &**number);

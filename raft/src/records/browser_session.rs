@@ -1,8 +1,7 @@
 //! Browser sessions and login links of the dashboard. Only the hashes of their secrets are stored.
 
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
-
-use crate::time::DeadlineTime;
 
 /// The maximum number of browser sessions per token. Above the limit, the oldest is evicted.
 const SESSIONS_MAX: usize = 20;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::InstanceUid;
@@ -48,7 +49,7 @@ pub struct BulkProgress {
     /// The number of the current batch, or 0 before the first release.
     pub batch: u32,
     /// Fleet time at which the current batch was opened.
-    pub opened_at_ms: u64,
+    pub opened_at: FleetTime,
     /// Agents of finished batches that were not healthy after their restart, at most
     /// [`crate::fleet::limits::FAILURES_MAX`].
     pub unhealthy: Vec<InstanceUid>,

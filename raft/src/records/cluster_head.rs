@@ -1,5 +1,6 @@
 //! State that belongs to the whole cluster instead of one node.
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
@@ -12,7 +13,7 @@ pub struct ClusterHead {
     /// The next free node id. No node ever had this id or a higher one. It is 0 before the first node joined.
     pub next_node: u64,
     /// Fleet time before which no node is marked dead, so that nodes can find a new leader.
-    pub floor_ms: u64,
+    pub floor: FleetTime,
     /// The most recently removed nodes, ascending, at most [`crate::fleet::limits::REMOVED_MAX`].
     ///
     /// Their ids are not reused.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ConfigHash;
@@ -29,7 +30,7 @@ pub struct Version {
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
     /// Wall time of the creation, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// The actor that created the version.
     pub created_by: Arc<str>,
 }
@@ -57,7 +58,7 @@ pub struct BodyMeta {
     /// The number of versions that use the body; 0 until a version is created from it.
     pub references: u32,
     /// Wall time of the first part. Used to remove unused uploads.
-    pub staged_ms: u64,
+    pub staged_at: WallTime,
     /// Log index of the first part. If there are too many unused uploads, the oldest are removed first.
     pub staged_index: u64,
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Bulk, Selection};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use crate::selector::Selector;
-use crate::time::DeadlineTime;
 
 /// An instruction from an operator to one or more agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,13 +21,13 @@ pub struct Dispatch {
     /// The capability bits that an agent needs.
     pub requires: u64,
     /// Wall time of the creation, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// The actor that created the dispatch.
     pub created_by: Arc<str>,
     /// Deadline time at which queued deliveries expire.
     pub expires_at: DeadlineTime,
     /// The same deadline as wall time, computed at creation, for display.
-    pub expires_wall_ms: u64,
+    pub expires_at_wall: WallTime,
     /// The state.
     pub state: DispatchState,
     /// The number of deliveries in each state.
@@ -98,9 +98,9 @@ pub enum DispatchState {
     /// All deliveries are finished.
     Done {
         /// Wall time of the end, for display.
-        finished_ms: u64,
+        finished_at: WallTime,
         /// Fleet time of the end, for retention.
-        finished_at_ms: u64,
+        finished_at_fleet: FleetTime,
     },
 }
 
@@ -138,13 +138,13 @@ pub struct Delivery {
     /// The state.
     pub state: DeliveryState,
     /// Wall time at which it was queued, for display.
-    pub queued_ms: u64,
+    pub queued_at: WallTime,
     /// Wall time at which it was sent.
-    pub sent_ms: Option<u64>,
+    pub sent_at: Option<WallTime>,
     /// Fleet time at which it was sent.
-    pub sent_at_ms: Option<u64>,
+    pub sent_at_fleet: Option<FleetTime>,
     /// Wall time at which it finished.
-    pub finished_ms: Option<u64>,
+    pub finished_at: Option<WallTime>,
     /// The session under which it was sent.
     pub sent_by: Option<(NodeId, Epoch, Fence)>,
     /// The pushed configuration, for `PushConfig`.

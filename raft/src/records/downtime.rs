@@ -3,6 +3,7 @@
 //! Fleet time is the replicated monotonic clock. It stops while the cluster has no leader. Deadline time is fleet time
 //! plus these periods, so that tokens and dispatches also expire during an outage.
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 /// The total time without a leader.
@@ -11,7 +12,7 @@ pub struct Downtime {
     /// The total in milliseconds, measured by wall clocks.
     pub total_ms: u64,
     /// Wall time of the last measurement; 0 before the first.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// Fleet time of the last measurement.
-    pub at_ms: u64,
+    pub at: FleetTime,
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::InstanceUid;
-use crate::time::DeadlineTime;
 
 /// An enrollment token. Only the hash of its secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,11 +21,11 @@ pub struct EnrollmentToken {
     /// Deadline time after which no new agents can enroll; `None` for never.
     pub expires_at: Option<DeadlineTime>,
     /// The same deadline as wall time, for display.
-    pub expires_wall_ms: Option<u64>,
+    pub expires_at_wall: Option<WallTime>,
     /// Labels that enrolled agents receive, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// Wall time of the creation, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// The actor that created the token; set by `apply`.
     pub created_by: Arc<str>,
 }
@@ -40,5 +40,5 @@ pub struct Enrollment {
     /// The labels that the agent received. They are removed when it enrolls with another token.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// Wall time of the enrollment, for display.
-    pub enrolled_ms: u64,
+    pub enrolled_at: WallTime,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Rendering, Variables, VersionRef};
@@ -33,7 +34,7 @@ pub struct Group {
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
     pub revision: u64,
     /// Wall time of that change, for display.
-    pub changed_ms: u64,
+    pub changed_at: WallTime,
     /// The actor that made the change.
     pub changed_by: Arc<str>,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::BodyHash;
@@ -19,7 +20,7 @@ pub struct Health {
     /// The agent's error text, at most 512 bytes.
     pub last_error: Arc<str>,
     /// Wall time at which the server saw `healthy` change to this value.
-    pub since_ms: u64,
+    pub since: WallTime,
     /// The hash of the complete health tree.
     pub body: Option<BodyHash>,
 }

@@ -1,5 +1,6 @@
 //! The stored outcomes of requests, which make retries safe.
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Outcome;
@@ -14,5 +15,5 @@ pub struct IdempotencyRow {
     /// The log index of the entry. If there are too many keys, the oldest are removed first.
     pub index: u64,
     /// Fleet time of the entry, for retention.
-    pub at_ms: u64,
+    pub at: FleetTime,
 }

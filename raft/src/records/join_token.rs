@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
-use crate::time::DeadlineTime;
 
 /// A join token. Only a hash that identifies its secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub struct JoinToken {
     /// Deadline time at which the token expires.
     pub expires_at: DeadlineTime,
     /// Wall time of the creation, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// The actor that created the token; set by `apply`.
     pub created_by: Arc<str>,
     /// The keys and ids of the nodes that joined with the token; set by `apply`.

@@ -1,8 +1,7 @@
 //! The last scheduled backup.
 
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
-
-use crate::time::DeadlineTime;
 
 /// The last scheduled backup that was verified and stored. Its name is recorded in the audit log.
 ///

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Fence, NodeId};
@@ -19,9 +20,9 @@ pub struct Lease {
     pub fence: Fence,
     /// The earliest fleet time at which another node can acquire the lease after its holder has failed; 0 while the
     /// lease is held.
-    pub not_before_ms: u64,
+    pub not_before: FleetTime,
     /// Fleet time at which the lease was acquired.
-    pub acquired_ms: u64,
+    pub acquired_at: FleetTime,
     /// How long other nodes must wait to acquire the lease after this holder fails.
     pub lock_delay_ms: u64,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 /// The role of a member in consensus.
@@ -39,6 +40,6 @@ pub enum MemberNote {
         /// The name of the node; empty if it never registered.
         name: Arc<str>,
         /// Wall time of the removal, for display.
-        removed_ms: u64,
+        removed_at: WallTime,
     },
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, NodeId};
@@ -26,7 +27,7 @@ pub struct Node {
     /// The address for operators.
     pub admin_address: Arc<str>,
     /// Wall time of the registration, for display.
-    pub registered_ms: u64,
+    pub registered_at: WallTime,
 }
 
 /// The identity and counters of the fleet.
@@ -34,8 +35,8 @@ pub struct Node {
 pub struct FleetMeta {
     /// Identifies one continuous log; 0 before the fleet was created.
     pub lineage: u128,
-    /// Fleet time: replicated monotonic time in milliseconds.
-    pub time_ms: u64,
+    /// The latest fleet time of all applied entries.
+    pub fleet_time: FleetTime,
     /// The last fence that was assigned.
     pub fence: u64,
     /// The id of the last dispatch.
@@ -43,5 +44,5 @@ pub struct FleetMeta {
     /// The feature level: the set of features that every voter can apply.
     pub feature_level: u16,
     /// Wall time of the creation, for display.
-    pub founded_ms: u64,
+    pub founded_at: WallTime,
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::RolloutId;
-use crate::time::DeadlineTime;
 
 /// The links to other clusters. The row does not exist while it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::VersionRef;
@@ -32,11 +33,11 @@ pub struct Candidate {
     /// The number of agents below the threshold when the batch was opened; 0 before the first batch.
     pub size: u32,
     /// Fleet time at which the batch was opened.
-    pub opened_at_ms: u64,
+    pub opened_at_fleet: FleetTime,
     /// Wall time at which the batch was opened.
-    pub opened_ms: u64,
+    pub opened_at: WallTime,
     /// Fleet time at which the version settled. Failures are counted for a while longer.
-    pub settled_at_ms: Option<u64>,
+    pub settled_at: Option<FleetTime>,
     /// Agents that reported FAILED or became unhealthy with this version. At most
     /// [`crate::fleet::limits::FAILURES_MAX`].
     pub failed: Vec<InstanceUid>,
@@ -45,14 +46,21 @@ pub struct Candidate {
 impl Candidate {
     /// Creates the initial state, before the first batch.
     pub fn new(hash: ConfigHash) -> Self {
-        Self { hash, base: 0, size: 0, opened_at_ms: 0, opened_ms: 0, settled_at_ms: None, failed: Vec::new() }
+        Self {
+            hash,
+            base: 0,
+            size: 0,
+            opened_at_fleet: FleetTime::ZERO,
+            opened_at: WallTime::ZERO,
+            settled_at: None,
+            failed: Vec::new(),
+        }
     }
 
-    /// Opens the next batch. `base` is the threshold of the previous batch, and `now_ms` holds the current fleet time
-    /// and wall time.
-    pub(crate) fn open_batch(&mut self, base: u64, size: u32, now_ms: (u64, u64)) {
+    /// Opens the next batch. `base` is the threshold of the previous batch.
+    pub(crate) fn open_batch(&mut self, base: u64, size: u32, now: (FleetTime, WallTime)) {
         (self.base, self.size) = (base, size);
-        (self.opened_at_ms, self.opened_ms) = now_ms;
+        (self.opened_at_fleet, self.opened_at) = now;
     }
 }
 
@@ -66,7 +74,7 @@ pub struct Quarantined {
     /// The number of agents that failed.
     pub failures: u32,
     /// Wall time of the quarantine, for display.
-    pub since_ms: u64,
+    pub since: WallTime,
 }
 
 impl Quarantined {

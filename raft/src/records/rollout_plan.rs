@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::limits::{PLAN_NAME_BYTES_MAX, PLAN_SELECTORS_BYTES_MAX, SOAK_SECONDS_MAX, STAGES_MAX};
@@ -21,7 +22,7 @@ pub struct StagedPlan {
     /// The action when a gate reaches its limit.
     pub on_gate: GateAction,
     /// Wall time before which no offer is made.
-    pub start_ms: Option<u64>,
+    pub start_at: Option<WallTime>,
     /// The hours in which offers are made; `None` for any time.
     pub window: Option<ChangeWindow>,
 }

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Gate, PerGate, StagedPlan, VersionRef};
@@ -28,16 +29,16 @@ pub struct RolloutRecord {
     /// The actor that started it.
     pub started_by: Arc<str>,
     /// Wall time of the start.
-    pub started_ms: u64,
+    pub started_at: WallTime,
     /// The state.
     pub state: RolloutState,
     /// The reason for the state, at most [`crate::fleet::limits::DETAIL_BYTES_MAX`] bytes. Empty if the state needs
     /// no explanation.
     pub reason: Arc<str>,
     /// Wall time of the last change of state.
-    pub changed_ms: u64,
+    pub changed_at: WallTime,
     /// Fleet time of the last change of state.
-    pub changed_at_ms: u64,
+    pub changed_at_fleet: FleetTime,
     /// The progress.
     pub counts: RolloutCounts,
     /// The error messages of failed agents, in the order in which they first occurred. At most
@@ -48,7 +49,7 @@ pub struct RolloutRecord {
     /// The stages of the plan that have been opened. The last one is the current stage.
     pub stages: Vec<OpenedStage>,
     /// Wall time at which the schedule allows offers again; `None` if it allows them now.
-    pub held_until_ms: Option<u64>,
+    pub held_until: Option<WallTime>,
     /// The gate that paused the rollout or rolled it back.
     pub gate: Option<Gate>,
     /// Whether this rollout replaced one that had already offered the same version.
@@ -97,16 +98,16 @@ pub struct OpenedStage {
     /// [`crate::fleet::limits::STAGE_NAMED_MAX`].
     pub named: Vec<InstanceUid>,
     /// Wall time at which it was opened.
-    pub opened_ms: u64,
+    pub opened_at: WallTime,
     /// The progress of its agents.
     pub counts: RolloutCounts,
     /// The number of its agents that count toward each gate.
     pub counted: PerGate,
     /// Fleet time since which disconnected agents are counted. It is set when the stage opens or the rollout resumes.
-    pub counted_since_at_ms: u64,
+    pub counted_since_fleet: FleetTime,
     /// Wall time since which unhealthy agents are counted. It is set when the stage or the change window opens, and
     /// when the rollout resumes.
-    pub counted_since_ms: u64,
+    pub counted_since: WallTime,
     /// Whether the stage may restart its soak time for agents that were not sent the version in time.
     ///
     /// Such agents were held back by a pause or by the change window. One restart is allowed, and one more after each
@@ -126,14 +127,14 @@ pub enum StageState {
     /// Its agents have answered, and its soak time is passing.
     Soaking {
         /// Fleet time at which the soak time began.
-        since_at_ms: u64,
+        since: FleetTime,
     },
     /// It waits for an operator.
     Waiting,
     /// The next stage may open.
     Closed {
         /// Wall time at which it was closed.
-        closed_ms: u64,
+        closed_at: WallTime,
     },
 }
 

@@ -1,5 +1,6 @@
 //! Silence of connected agents. Heartbeats are not replicated, so an agent's owner reports when its heartbeats stop.
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Fence;
@@ -12,7 +13,7 @@ pub struct Silence {
     /// The fence of the session in which the agent fell silent. The row has no meaning after this session has ended.
     pub fence: Fence,
     /// Wall time of the agent's last message, for display.
-    pub since_ms: u64,
+    pub since: WallTime,
     /// Whether the silence has lasted two heartbeat windows, so that the agent counts as disconnected instead of stale.
     pub is_long: bool,
 }

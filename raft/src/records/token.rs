@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
-use crate::time::DeadlineTime;
 
 /// The id of a token that a node creates itself starts with this prefix. Other ids are random hexadecimal numbers.
 const NODE_PREFIX: &str = "admin-";
@@ -46,11 +46,11 @@ pub struct Token {
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
     /// Wall time of the creation, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// Deadline time at which the token expires; `None` for never.
     pub expires_at: Option<DeadlineTime>,
     /// The same deadline as wall time, for display.
-    pub expires_wall_ms: Option<u64>,
+    pub expires_at_wall: Option<WallTime>,
     /// The actor that created the token; set by `apply`. It is `None` for tokens that nodes create themselves.
     pub created_by: Option<Arc<str>>,
 }

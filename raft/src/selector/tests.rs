@@ -1,5 +1,6 @@
 //! Parsing, evaluation, limits and encoding of selectors.
 
+use ampora_time::WallTime;
 use proptest::prelude::*;
 
 use super::*;
@@ -31,8 +32,8 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
         home: NodeId(1),
         session: None,
         released: None,
-        first_seen_ms: 0,
-        last_change_ms: 0,
+        first_seen: WallTime::ZERO,
+        last_change: WallTime::ZERO,
         custom_capabilities: Vec::new(),
     }
 }

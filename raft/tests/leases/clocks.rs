@@ -1,5 +1,7 @@
 //! The seeded random number generator of the simulation, and the simulated clocks of a node.
 
+use ampora_time::{BootTime, WallTime};
+
 /// Deterministic pseudorandom numbers (splitmix64).
 #[derive(Debug)]
 pub(crate) struct Rng(u64);
@@ -67,15 +69,15 @@ impl Clocks {
         self.wall_offset_ms += by_ms;
     }
 
-    pub(crate) fn boot_ms(&self) -> u64 {
-        self.boot_us / 1_000
+    pub(crate) fn boot_time(&self) -> BootTime {
+        BootTime::from_ms(self.boot_us / 1_000)
     }
 
-    pub(crate) fn monotonic_ms(&self) -> u64 {
-        (self.boot_us - self.suspended_us) / 1_000
+    pub(crate) fn monotonic_time(&self) -> BootTime {
+        BootTime::from_ms((self.boot_us - self.suspended_us) / 1_000)
     }
 
-    pub(crate) fn wall_ms(&self) -> u64 {
-        self.boot_ms().saturating_add_signed(self.wall_offset_ms)
+    pub(crate) fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(self.boot_us / 1_000).offset_by(self.wall_offset_ms)
     }
 }

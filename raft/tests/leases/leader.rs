@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::proposal::{Entry, Idempotency, Origin, Proposal, Tick};
 use ampora_raft::time::{RenewalStart, STEP_MAX_MS, Stamper};
+use ampora_time::{BootTime, FleetTime, WallTime};
 
 use crate::world::DisabledRule;
 
@@ -38,16 +39,16 @@ enum TimeSource {
     Production(Stamper),
     /// Follows the wall clock of the leader, including its forward jumps.
     Wall {
-        base_ms: u64,
-        base_wall_ms: u64,
-        last_ms: u64,
+        base: FleetTime,
+        base_clock_time: BootTime,
+        last: FleetTime,
     },
     /// Limits each step of fleet time, but keeps the base. After a stall, fleet time therefore runs too fast until it
     /// has caught up with the clock.
     Clamped {
-        base_ms: u64,
-        base_boot_ms: u64,
-        last_ms: u64,
+        base: FleetTime,
+        base_boot_time: BootTime,
+        last: FleetTime,
     },
 }
 
@@ -56,41 +57,41 @@ pub(crate) struct Leader {
     pub(crate) node: usize,
     time_source: TimeSource,
     pub(crate) renewals: Vec<(usize, Epoch, RenewalStart)>,
-    pub(crate) next_tick_ms: u64,
+    pub(crate) next_tick_at: BootTime,
     pub(crate) pending: VecDeque<Pending>,
 }
 
 impl Leader {
-    /// Makes `node` the leader. `clock_ms` must be read after all earlier entries were applied.
-    pub(crate) fn new(node: usize, fleet_ms: u64, clock_ms: u64, disabled_rule: DisabledRule) -> Self {
+    /// Makes `node` the leader. `clock_time` must be read after all earlier entries were applied.
+    pub(crate) fn new(node: usize, fleet_time: FleetTime, clock_time: BootTime, disabled_rule: DisabledRule) -> Self {
         let time_source = match disabled_rule {
             DisabledRule::Rebase => {
-                TimeSource::Clamped { base_ms: fleet_ms, base_boot_ms: clock_ms, last_ms: fleet_ms }
+                TimeSource::Clamped { base: fleet_time, base_boot_time: clock_time, last: fleet_time }
             }
             DisabledRule::LeaderBootTime => {
-                TimeSource::Wall { base_ms: fleet_ms, base_wall_ms: clock_ms, last_ms: fleet_ms }
+                TimeSource::Wall { base: fleet_time, base_clock_time: clock_time, last: fleet_time }
             }
             DisabledRule::Nothing
             | DisabledRule::Margin
             | DisabledRule::CountFromRequest
             | DisabledRule::HolderBootTime
-            | DisabledRule::Fences => TimeSource::Production(Stamper::new(fleet_ms, clock_ms)),
+            | DisabledRule::Fences => TimeSource::Production(Stamper::new(fleet_time, clock_time)),
         };
-        Self { node, time_source, renewals: Vec::new(), next_tick_ms: 0, pending: VecDeque::new() }
+        Self { node, time_source, renewals: Vec::new(), next_tick_at: BootTime::ZERO, pending: VecDeque::new() }
     }
 
-    fn stamp(&mut self, clock_ms: u64) -> u64 {
+    fn stamp(&mut self, clock_time: BootTime) -> FleetTime {
         match &mut self.time_source {
-            TimeSource::Production(stamper) => stamper.stamp(clock_ms),
-            TimeSource::Wall { base_ms, base_wall_ms, last_ms } => {
-                let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_wall_ms);
-                *last_ms = unclamped_ms.max(*last_ms);
-                *last_ms
+            TimeSource::Production(stamper) => stamper.stamp(clock_time),
+            TimeSource::Wall { base, base_clock_time, last } => {
+                let unclamped = *base + clock_time.ms_since(*base_clock_time);
+                *last = unclamped.max(*last);
+                *last
             }
-            TimeSource::Clamped { base_ms, base_boot_ms, last_ms } => {
-                let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_boot_ms);
-                *last_ms = unclamped_ms.clamp(*last_ms, *last_ms + STEP_MAX_MS);
-                *last_ms
+            TimeSource::Clamped { base, base_boot_time, last } => {
+                let unclamped = *base + clock_time.ms_since(*base_boot_time);
+                *last = unclamped.clamp(*last, *last + STEP_MAX_MS);
+                *last
             }
         }
     }
@@ -99,7 +100,7 @@ impl Leader {
     pub(crate) fn propose(
         &mut self,
         now: u64,
-        clock_ms: u64,
+        clock_time: BootTime,
         commit_delay_ms: u64,
         proposal: Proposal,
         waiter: Waiter,
@@ -111,8 +112,8 @@ impl Leader {
             idempotency = Some(Idempotency { key: format!("{}/{}", node.node, node.name).into(), digest: [0; 32] });
         }
         let entry = Entry {
-            time_ms: self.stamp(clock_ms),
-            wall_ms: 0,
+            fleet_time: self.stamp(clock_time),
+            wall_time: WallTime::ZERO,
             origin: Origin { actor: "node".into(), request_id: "".into(), idempotency },
             proposal,
         };

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::time::{LeaseClock, RenewalStart};
+use ampora_time::BootTime;
 
 use crate::clocks::{Clocks, Rng};
 use crate::world::{DisabledRule, TTL_MS};
@@ -29,10 +30,10 @@ pub(crate) struct Node {
     pub(crate) registering_until: u64,
     lease: LeaseClock,
     /// The end of the lease if it is counted from the response. Only used with `DisabledRule::CountFromRequest`.
-    late_lease_end_ms: u64,
+    late_lease_end: BootTime,
     pub(crate) resources: BTreeMap<Resource, Fence>,
-    pub(crate) next_renewal_ms: u64,
-    pub(crate) next_claim_ms: u64,
+    pub(crate) next_renewal_at: BootTime,
+    pub(crate) next_claim_at: BootTime,
 }
 
 impl Node {
@@ -45,10 +46,10 @@ impl Node {
             registration_count: 0,
             registering_until: 0,
             lease: LeaseClock::default(),
-            late_lease_end_ms: 0,
+            late_lease_end: BootTime::ZERO,
             resources: BTreeMap::new(),
-            next_renewal_ms: 0,
-            next_claim_ms: 0,
+            next_renewal_at: BootTime::ZERO,
+            next_claim_at: BootTime::ZERO,
         }
     }
 
@@ -62,12 +63,16 @@ impl Node {
     }
 
     /// Reads the clock that the node uses for its lease.
-    fn lease_clock_ms(&self, disabled_rule: DisabledRule) -> u64 {
-        if disabled_rule == DisabledRule::HolderBootTime { self.clocks.monotonic_ms() } else { self.clocks.boot_ms() }
+    fn lease_time(&self, disabled_rule: DisabledRule) -> BootTime {
+        if disabled_rule == DisabledRule::HolderBootTime {
+            self.clocks.monotonic_time()
+        } else {
+            self.clocks.boot_time()
+        }
     }
 
     pub(crate) fn start_renewal(&self, disabled_rule: DisabledRule) -> RenewalStart {
-        self.lease.start_renewal(self.lease_clock_ms(disabled_rule))
+        self.lease.start_renewal(self.lease_time(disabled_rule))
     }
 
     pub(crate) fn finish_renewal(&mut self, sent: RenewalStart, disabled_rule: DisabledRule) {
@@ -77,10 +82,10 @@ impl Node {
                 self.lease.extend(sent, (TTL_MS * 10).div_ceil(9));
             }
             DisabledRule::CountFromRequest => {
-                let now_ms = self.lease_clock_ms(disabled_rule);
+                let now = self.lease_time(disabled_rule);
                 let mut late_lease = LeaseClock::default();
-                late_lease.extend(late_lease.start_renewal(now_ms), TTL_MS);
-                self.late_lease_end_ms = self.late_lease_end_ms.max(late_lease.valid_until_ms());
+                late_lease.extend(late_lease.start_renewal(now), TTL_MS);
+                self.late_lease_end = self.late_lease_end.max(late_lease.valid_until());
             }
             DisabledRule::Nothing
             | DisabledRule::LeaderBootTime
@@ -94,8 +99,8 @@ impl Node {
 
     /// Returns `true` if the node may act according to its own clock.
     pub(crate) fn may_act(&self, disabled_rule: DisabledRule) -> bool {
-        let until = self.lease.valid_until_ms().max(self.late_lease_end_ms);
-        self.epoch.is_some() && self.lease_clock_ms(disabled_rule) < until
+        let until = self.lease.valid_until().max(self.late_lease_end);
+        self.epoch.is_some() && self.lease_time(disabled_rule) < until
     }
 
     /// Discards the lease and all resources, and enters `epoch`. With `None`, the node must register again.
@@ -103,8 +108,8 @@ impl Node {
         self.registration_count += u64::from(epoch.is_none());
         self.epoch = epoch;
         self.lease = LeaseClock::default();
-        self.late_lease_end_ms = 0;
+        self.late_lease_end = BootTime::ZERO;
         self.resources.clear();
-        self.next_renewal_ms = 0;
+        self.next_renewal_at = BootTime::ZERO;
     }
 }

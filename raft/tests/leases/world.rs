@@ -11,6 +11,7 @@ use ampora_raft::ids::{Epoch, Fence, InstanceUid};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::proposal::{Entry, NodeBatch, Proposal, SessionOp};
 use ampora_raft::time::RenewalStart;
+use ampora_time::BootTime;
 
 use crate::clocks::Rng;
 use crate::leader::{Leader, Pending, Waiter, node_id};
@@ -181,10 +182,15 @@ impl World {
         *self.violations.entry(violation).or_default() += 1;
     }
 
-    /// Reads the clock from which `node` derives fleet time when it leads.
-    fn leader_clock_ms(&self, node: usize) -> u64 {
+    /// Reads the clock from which `node` derives fleet time when it leads. Without the rule, the wall clock takes
+    /// the place of the boot clock.
+    fn leader_time(&self, node: usize) -> BootTime {
         let clocks = &self.nodes[node].clocks;
-        if self.disabled_rule == DisabledRule::LeaderBootTime { clocks.wall_ms() } else { clocks.boot_ms() }
+        if self.disabled_rule == DisabledRule::LeaderBootTime {
+            BootTime::from_ms(clocks.wall_time().as_ms())
+        } else {
+            clocks.boot_time()
+        }
     }
 
     fn reachable_nodes(&self) -> Vec<usize> {
@@ -199,9 +205,9 @@ impl World {
         let Some(node) = self.leader.as_ref().map(|leader| leader.node) else {
             return;
         };
-        let clock_ms = self.leader_clock_ms(node);
+        let clock_time = self.leader_time(node);
         if let Some(leader) = &mut self.leader {
-            leader.propose(self.now, clock_ms, commit_delay_ms, proposal, waiter);
+            leader.propose(self.now, clock_time, commit_delay_ms, proposal, waiter);
         }
     }
 
@@ -287,8 +293,8 @@ impl World {
             return;
         };
         let node = &self.nodes[leader.node];
-        if node.is_reachable(self.now) && node.clocks.boot_ms() >= leader.next_tick_ms {
-            leader.next_tick_ms = node.clocks.boot_ms() + TICK_MS;
+        if node.is_reachable(self.now) && node.clocks.boot_time() >= leader.next_tick_at {
+            leader.next_tick_at = node.clocks.boot_time() + TICK_MS;
             let (tick, waiter) = leader.tick(TTL_MS);
             self.propose(tick, waiter);
         }

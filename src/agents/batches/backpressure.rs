@@ -58,6 +58,7 @@ mod tests {
     use ampora_proto::wire;
     use ampora_raft::ids::InstanceUid;
     use ampora_raft::records::Transport;
+    use ampora_time::BootTime;
     use bytes::Bytes;
     use futures_util::FutureExt;
     use prost::Message;
@@ -136,10 +137,10 @@ mod tests {
             waiting.len()
         };
         assert_eq!(count_waiting(), 3_000);
-        let taken = batches.next_batch(0, false).ops.len();
+        let taken = batches.next_batch(BootTime::ZERO, false).ops.len();
         batches.wake_gateways(taken);
         assert_eq!(count_waiting(), 3_000 - taken);
-        while !batches.next_batch(0, false).ops.is_empty() {}
+        while !batches.next_batch(BootTime::ZERO, false).ops.is_empty() {}
         batches.wake_gateways(0);
         assert_eq!(count_waiting(), 0);
     }

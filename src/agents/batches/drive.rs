@@ -15,10 +15,11 @@ use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{OpOutcome, Rejection};
 use ampora_raft::proposal::{NodeBatch, SessionOp};
 use ampora_raft::records::Session;
+use ampora_time::BootTime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
+use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_TIME};
 use crate::claims::request_full_states;
 use crate::server::AgentServer;
 
@@ -28,9 +29,9 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 
 impl Batcher {
     /// Returns how overdue the oldest pending report is, in milliseconds.
-    pub fn lag_ms(&self, now_ms: u64) -> u64 {
-        let due_ms = self.queue.lock().reports.next_due_ms();
-        due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms))
+    pub fn lag_ms(&self, now: BootTime) -> u64 {
+        let due_at = self.queue.lock().reports.next_due();
+        due_at.map_or(0, |due_at| now.ms_since(due_at))
     }
 }
 
@@ -42,8 +43,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut withheld = Vec::new();
     loop {
         let is_stopping = stop.is_cancelled();
-        let now_ms = if is_stopping { SHUTDOWN_MS } else { server.clock.boot_ms() };
-        let batch = batches.next_batch(now_ms, !server.consensus.is_store_behind());
+        let now = if is_stopping { SHUTDOWN_TIME } else { server.clock.boot_time() };
+        let batch = batches.next_batch(now, !server.consensus.is_store_behind());
         batches.wake_gateways(batch.ops.len());
         if batch.ops.is_empty() {
             if is_stopping {

@@ -21,7 +21,7 @@ use ampora_raft::ids::{Epoch, Fence, InstanceUid, NodeId};
 use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::SessionOp;
 use ampora_raft::records::{AgentRecord, AgentUpdate, ReleaseReason, Transport};
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 const ROWS_PER_OP_MAX: usize = 4;
 
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
-const SHUTDOWN_MS: u64 = u64::MAX;
+const SHUTDOWN_TIME: BootTime = BootTime::MAX;
 
 /// The minimum delay before the rate limit is checked again.
 const RATE_LIMIT_RECHECK_MS: u64 = 10;
@@ -195,12 +195,12 @@ impl Batcher {
     }
 
     /// Merges an update into the agent's pending report.
-    pub fn report(&self, uid: InstanceUid, update: AgentUpdate, consensus: &Consensus, now_ms: u64) {
+    pub fn report(&self, uid: InstanceUid, update: AgentUpdate, consensus: &Consensus, now: BootTime) {
         let mut queue = self.queue.lock();
         // Taken under the lock, so that the view includes every batch marked as committed.
         let view = consensus.view();
         let record = view.fleet.agent_record(uid).map(|record| &**record);
-        queue.reports.add(uid, update, record, now_ms);
+        queue.reports.add(uid, update, record, now);
         drop(queue);
         self.wake.notify_one();
     }
@@ -239,17 +239,17 @@ impl Batcher {
 
     /// Waits for a new operation, the next due report, or shutdown.
     async fn wait(&self, clock: &dyn Clock, stop: &CancellationToken) {
-        let due_ms = {
+        let due_at = {
             let queue = self.queue.lock();
-            let due_ms = queue.reports.next_due_ms();
-            due_ms.filter(|_| !queue.is_suspended)
+            let due_at = queue.reports.next_due();
+            due_at.filter(|_| !queue.is_suspended)
         };
-        let now_ms = clock.boot_ms();
-        record_lag(due_ms, now_ms);
+        let now = clock.boot_time();
+        record_lag(due_at, now);
         let until_due = async {
-            match due_ms {
-                Some(due_ms) => {
-                    let ms = due_ms.saturating_sub(now_ms).max(RATE_LIMIT_RECHECK_MS);
+            match due_at {
+                Some(due_at) => {
+                    let ms = due_at.ms_since(now).max(RATE_LIMIT_RECHECK_MS);
                     tokio::time::sleep(Duration::from_millis(ms)).await;
                 }
                 None => std::future::pending().await,
@@ -265,20 +265,20 @@ impl Batcher {
     /// Takes the next batch: session operations in arrival order, then due reports.
     ///
     /// If `may_burst` is set, reports may also use the reserve of the rate limit.
-    fn next_batch(&self, now_ms: u64, may_burst: bool) -> OpBatch {
+    fn next_batch(&self, now: BootTime, may_burst: bool) -> OpBatch {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
         if queue.is_suspended {
             return OpBatch { epoch: queue.epoch, ops: batch };
         }
         // Record the lag here too, because a node whose log is the bottleneck never calls `wait`.
-        if now_ms != SHUTDOWN_MS {
-            record_lag(queue.reports.next_due_ms(), now_ms);
+        if now != SHUTDOWN_TIME {
+            record_lag(queue.reports.next_due(), now);
         }
         let (mut rows, mut bytes) = (0, 0);
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
             let next = queue.session_ops.pop_front();
-            let Some(queued) = next.or_else(|| queue.next_report(now_ms, may_burst)) else {
+            let Some(queued) = next.or_else(|| queue.next_report(now, may_burst)) else {
                 break;
             };
             rows += rows_of(&queued.op);
@@ -346,19 +346,19 @@ impl OpQueue {
     }
 
     /// Takes the next due report, if the rate limit allows it.
-    fn next_report(&mut self, now_ms: u64, may_burst: bool) -> Option<QueuedOp> {
-        if now_ms != SHUTDOWN_MS && !self.limiter.allows(now_ms, may_burst) {
+    fn next_report(&mut self, now: BootTime, may_burst: bool) -> Option<QueuedOp> {
+        if now != SHUTDOWN_TIME && !self.limiter.allows(now, may_burst) {
             return None;
         }
-        let (uid, update) = self.reports.take_next_due(now_ms)?;
+        let (uid, update) = self.reports.take_next_due(now)?;
         let op = report(uid, update);
-        self.limiter.charge(encoded_bytes(&op), now_ms);
+        self.limiter.charge(encoded_bytes(&op), now);
         Some(QueuedOp { op, outcome_sender: None })
     }
 }
 
-fn record_lag(due_ms: Option<u64>, now_ms: u64) {
-    let late_ms = due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
+fn record_lag(due_at: Option<BootTime>, now: BootTime) {
+    let late_ms = due_at.map_or(0, |due_at| now.ms_since(due_at));
     metrics::gauge!(names::REPORT_LAG).set(Duration::from_millis(late_ms).as_secs_f64());
 }
 

@@ -1,6 +1,7 @@
 //! Tests of batch size and ordering.
 
 use ampora_raft::records::Health;
+use ampora_time::{BootTime, WallTime};
 
 use super::*;
 
@@ -23,7 +24,7 @@ fn batches_stay_within_the_entry_limits() {
     }
     let (mut op_count, mut batch_count) = (0, 0);
     loop {
-        let batch = batcher.next_batch(u64::MAX, false).ops;
+        let batch = batcher.next_batch(BootTime::MAX, false).ops;
         if batch.is_empty() {
             break;
         }
@@ -47,14 +48,14 @@ fn reports_are_held_while_a_claim_is_pending() {
             precedes_offer: false,
             status: status.into(),
             last_error: "".into(),
-            since_ms: 0,
+            since: WallTime::ZERO,
             body: None,
         };
         let update = AgentUpdate { health: Some(health), ..AgentUpdate::default() };
         let mut queue = batcher.queue.lock();
-        queue.reports.add(uid, update, None, 1_000);
+        queue.reports.add(uid, update, None, BootTime::from_ms(1_000));
     };
-    let next_ops = || batcher.next_batch(20_000, false).ops;
+    let next_ops = || batcher.next_batch(BootTime::from_ms(20_000), false).ops;
     add_report(claimed, "before");
     drop(batcher.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "after");

@@ -10,6 +10,7 @@ use std::collections::hash_map::Entry;
 
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::AgentRecord;
+use ampora_time::BootTime;
 
 /// The maximum number of new bodies per agent and minute.
 const FILES_PER_MINUTE: u64 = 120;
@@ -41,7 +42,7 @@ pub struct BodyReporter {
     /// Whether this is the first message of an agent that is new to the fleet. Its bodies are not tracked.
     pub is_new_agent: bool,
     /// Boot time.
-    now_ms: u64,
+    now: BootTime,
     effective: Option<BodyHash>,
     health: Option<BodyHash>,
     components: Option<BodyHash>,
@@ -49,11 +50,11 @@ pub struct BodyReporter {
 
 impl BodyReporter {
     /// Creates a reporter from the agent's record, if it has one.
-    pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now_ms: u64) -> Self {
+    pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now: BootTime) -> Self {
         Self {
             uid,
             is_new_agent: false,
-            now_ms,
+            now,
             effective: record.and_then(|record| record.effective),
             health: record.and_then(|record| record.health.as_ref()?.body),
             components: record.and_then(|record| record.components),
@@ -90,7 +91,7 @@ struct TrackedBody {
 #[derive(Debug, Default)]
 struct AgentBodies {
     /// The time until which the accepted bodies have used up the agent's allowance. Each new body moves it forward.
-    charged_until_ms: u64,
+    charged_until: BootTime,
     /// Oldest first.
     bodies: Vec<(BodyKind, BodyHash)>,
 }
@@ -109,7 +110,7 @@ impl BodyTracker {
             agent_bodies.bodies[at..].rotate_left(1);
             return Some(Vec::new());
         }
-        if !agent_bodies.try_charge(bytes as u64, reporter.now_ms) {
+        if !agent_bodies.try_charge(bytes as u64, reporter.now) {
             return None;
         }
         let (kind, hash) = body;
@@ -175,13 +176,13 @@ impl BodyTracker {
 impl AgentBodies {
     /// Charges a body to the rate limit and returns whether it is allowed. A body larger than a
     /// minute's allowance is accepted, but delays later ones.
-    fn try_charge(&mut self, bytes: u64, now_ms: u64) -> bool {
-        let from_ms = self.charged_until_ms.max(now_ms);
-        if from_ms - now_ms >= MINUTE_MS {
+    fn try_charge(&mut self, bytes: u64, now: BootTime) -> bool {
+        let from = self.charged_until.max(now);
+        if from.ms_since(now) >= MINUTE_MS {
             return false;
         }
         let cost_ms = bytes.saturating_mul(MINUTE_MS) / BYTES_PER_MINUTE;
-        self.charged_until_ms = from_ms + cost_ms.max(MINUTE_MS / FILES_PER_MINUTE);
+        self.charged_until = from + cost_ms.max(MINUTE_MS / FILES_PER_MINUTE);
         true
     }
 
@@ -209,7 +210,10 @@ mod tests {
     }
 
     fn agent(n: u128, recorded: Option<u8>) -> BodyReporter {
-        BodyReporter { effective: recorded.map(hash), ..BodyReporter::new(InstanceUid::from_u128(n), None, 0) }
+        BodyReporter {
+            effective: recorded.map(hash),
+            ..BodyReporter::new(InstanceUid::from_u128(n), None, BootTime::ZERO)
+        }
     }
 
     /// Reports a new body and returns the files that may be deleted.
@@ -265,7 +269,7 @@ mod tests {
         let count_accepted = |bytes: u64, minutes: u64| {
             let mut agent_bodies = AgentBodies::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);
-            times.filter(|now_ms| agent_bodies.try_charge(bytes, *now_ms)).count() as u64
+            times.filter(|ms| agent_bodies.try_charge(bytes, BootTime::from_ms(*ms))).count() as u64
         };
         // Ten minutes allow 1 200 files or 160 MiB. The initial burst adds up to one minute's allowance.
         let files = count_accepted(10, 10);
@@ -273,6 +277,6 @@ mod tests {
         let large = 10 * 1024 * 1024;
         let files = count_accepted(large, 10);
         assert!((16..=18).contains(&files), "{files}");
-        assert!(AgentBodies::default().try_charge(u64::from(u32::MAX), 0));
+        assert!(AgentBodies::default().try_charge(u64::from(u32::MAX), BootTime::ZERO));
     }
 }

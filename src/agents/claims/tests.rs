@@ -274,8 +274,8 @@ fn reports_ignored_before_the_grant_are_requested_again() {
         until(|| nodes.owner(first.uid) == Some(1)).await;
         let server = nodes.node(2);
         // Simulate a recent takeover, so that node 2 delays its claim.
-        let later_ms = server.clock.boot_ms() + 600_000;
-        server.takeovers.record(first.uid, NodeId(3), later_ms);
+        let later = server.clock.boot_time() + 600_000;
+        server.takeovers.record(first.uid, NodeId(3), later);
         let mut second = first.reconnect_to(server, 20);
         second.send_description().await;
         until(|| server.batches.is_idle()).await;

@@ -101,7 +101,7 @@ fn fail_timed_out_restarts(
 ) -> Vec<SessionEvent> {
     for event in events.extract_if(.., |event| matches!(event, SessionEvent::RestartTimedOut(_))) {
         let view = server.consensus.view();
-        let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_ms());
+        let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_time());
         if let Some(mark) = mark_for_event(agent, event) {
             server.pending_marks.add(Mark { to: MarkTo::Failed(error), ..mark });
         }
@@ -327,7 +327,7 @@ async fn mark_sent(
 
 fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
     if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
-        let age_ms = server.clock.wall_ms().saturating_sub(record.created_ms);
+        let age_ms = server.clock.wall_time().ms_since(record.created_at);
         metrics::histogram!(names::DISPATCH_ENVELOPE_AGE).record(Duration::from_millis(age_ms).as_secs_f64());
     }
 }

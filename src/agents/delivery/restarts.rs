@@ -4,6 +4,7 @@ use ampora_proto::session::RESTART_CONFIRM_MS;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, DeliveryError};
+use ampora_time::WallTime;
 
 use crate::convert::clip_error;
 
@@ -15,14 +16,14 @@ const EARLY_START_TOLERANCE_MS: u64 = 2_000;
 const SAME_NAME_MAX: usize = 64;
 
 /// Returns the error for a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
-pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryError {
+pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_time: WallTime) -> DeliveryError {
     let Some(agent) = fleet.agent(uid) else {
         return DeliveryError::Unconfirmed;
     };
     let seconds = RESTART_CONFIRM_MS / 1000;
     let bad_health = agent.health.as_ref().filter(|health| !health.healthy);
     let text = if !fleet.session_valid(agent) {
-        match find_successor(fleet, agent, wall_ms) {
+        match find_successor(fleet, agent, wall_time) {
             Some(new) => format!(
                 "the process came back as another agent, {}: it chooses a new instance uid with each start",
                 new.uid
@@ -34,7 +35,7 @@ pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> De
         let error = errors.map(|text| &**text).find(|text| !text.is_empty());
         let error = error.unwrap_or("it gives no reason");
         format!("the agent was not healthy again within {seconds} s: {error}")
-    } else if let Some(new) = find_successor(fleet, agent, wall_ms) {
+    } else if let Some(new) = find_successor(fleet, agent, wall_time) {
         // A polling process that ends without a disconnect message counts as connected for minutes.
         format!(
             "no restart was seen within {seconds} s, but agent {} appeared with the same name: the process \
@@ -48,12 +49,12 @@ pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> De
 }
 
 /// Finds an agent with the same name and type that first appeared after the restart.
-fn find_successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
-    let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_START_TOLERANCE_MS);
+fn find_successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_time: WallTime) -> Option<&'a AgentRecord> {
+    let since = wall_time - (RESTART_CONFIRM_MS + EARLY_START_TOLERANCE_MS);
     let same_name = fleet.agents_named(&agent.description.name);
     let mut recent = same_name.take(SAME_NAME_MAX).filter(|other| {
         other.uid != agent.uid
-            && other.first_seen_ms >= since_ms
+            && other.first_seen >= since
             && other.description.agent_type == agent.description.agent_type
     });
     recent.next().map(|other| &**other)
@@ -72,7 +73,7 @@ mod tests {
             let (mut old, mut new) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
             old.connect().await;
             new.connect().await;
-            let error = timeout_error(&server.consensus.view().fleet, old.uid, server.clock.wall_ms());
+            let error = timeout_error(&server.consensus.view().fleet, old.uid, server.clock.wall_time());
             assert!(format!("{error:?}").contains(&new.uid.to_string()), "{error:?}");
         });
     }

@@ -69,7 +69,7 @@ async fn expire(lease: &LeaseGuard) {
     loop {
         let consensus = &lease.server().consensus;
         let view = consensus.view();
-        let now = view.fleet.deadline_time(consensus.fleet_time_ms());
+        let now = view.fleet.deadline_time(consensus.fleet_time());
         if view.fleet.next_expiry().is_none_or(|due| due > now) {
             return;
         }

@@ -308,7 +308,7 @@ impl ExportedDeliveries {
 
 /// Converts a delivery into its row; `None` if it has not finished.
 fn to_row(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> {
-    let finished_ms = delivery.finished_ms?;
+    let finished_at = delivery.finished_at?;
     Some(FinishedDelivery {
         dispatch: dispatch.id,
         agent: delivery.agent,
@@ -321,9 +321,9 @@ fn to_row(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> 
         created_by: dispatch.created_by.as_ref().to_owned(),
         state: delivery_state(&delivery.state).to_string(),
         error: delivery_error(&delivery.state),
-        queued_ms: delivery.queued_ms,
-        sent_ms: delivery.sent_ms,
-        finished_ms,
+        queued_at: delivery.queued_at,
+        sent_at: delivery.sent_at,
+        finished_at,
         sent_by: delivery.sent_by.map(|(node, _epoch, fence)| (node, fence)),
         config_hash: delivery.sent_hash,
     })

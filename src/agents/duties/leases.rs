@@ -197,7 +197,7 @@ fn is_available(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
         return is_own && lease.epoch == epoch;
     }
     // The lock delay does not apply if this node held the lease itself, in an earlier epoch.
-    is_own || server.consensus.fleet_time_ms() >= lease.not_before_ms
+    is_own || server.consensus.fleet_time() >= lease.not_before
 }
 
 fn count_acquisition(name: &'static str) {

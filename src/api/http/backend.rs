@@ -16,6 +16,7 @@ use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole, Transport};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::history::query::Query;
+use ampora_time::{BootTime, FleetTime, WallTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -114,7 +115,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Fails if the history store cannot serve the query.
     fn fleet_at(
         &self,
-        at_ms: u64,
+        at: WallTime,
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>>;
@@ -229,25 +230,25 @@ pub struct Presence {
     /// The transport that the agent uses.
     pub transport: Transport,
     /// Wall time of the last message, for display.
-    pub last_seen_ms: u64,
+    pub last_seen: WallTime,
 }
 
 /// The time of an agent's last message, as reported by its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastSeen {
     /// Wall time of the last message, for display.
-    pub last_seen_ms: u64,
+    pub last_seen: WallTime,
 }
 
 /// The readings of all clocks at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds on the monotonic clock that starts when the host boots.
-    pub boot_ms: u64,
-    /// Milliseconds since the Unix epoch, for display.
-    pub wall_ms: u64,
+    /// The monotonic time that starts when the host boots.
+    pub boot_time: BootTime,
+    /// The time of day, for display.
+    pub wall_time: WallTime,
     /// The replicated monotonic time (fleet time) that a new log entry would get.
-    pub fleet_ms: u64,
+    pub fleet_time: FleetTime,
 }
 
 /// The health state of a subsystem.

@@ -17,7 +17,7 @@ impl Api {
     /// Returns the context for a change that `origin` makes now.
     pub(crate) fn change_context(&self, origin: Origin) -> ChangeContext<'_> {
         let now = self.backend.now();
-        ChangeContext { bodies: self, origin, fleet_ms: now.fleet_ms, wall_ms: now.wall_ms }
+        ChangeContext { bodies: self, origin, fleet_time: now.fleet_time, wall_time: now.wall_time }
     }
 }
 

@@ -11,6 +11,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Command, Idempotency, Origin, Proposal, Verdict};
 use ampora_raft::rows::{Row, RowKey};
+use ampora_time::WallTime;
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use bytes::Bytes;
@@ -360,7 +361,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for PathParams<T> {
 /// # Errors
 ///
 /// Returns 400 with `pointer` if the text is not an RFC 3339 time.
-pub(crate) fn parse_time_parameter(text: &str, pointer: &str) -> Result<u64, Problem> {
+pub(crate) fn parse_time_parameter(text: &str, pointer: &str) -> Result<WallTime, Problem> {
     parse_rfc3339(text).ok_or_else(|| {
         let detail = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
         Problem::at(Code::InvalidParameter, pointer, detail)

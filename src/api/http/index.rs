@@ -37,8 +37,8 @@ impl Api {
     pub(crate) fn state_context(&self) -> StateContext {
         let now = self.backend.now();
         StateContext {
-            fleet_ms: now.fleet_ms,
-            wall_ms: now.wall_ms,
+            fleet_time: now.fleet_time,
+            wall_time: now.wall_time,
             ttl_ms: self.settings.ownership_ttl_ms,
             starting_node: (!self.backend.health().started).then(|| self.backend.status().node),
         }

@@ -33,7 +33,7 @@ pub(crate) fn record(api: &Api, status: StatusCode, path: &str, client: Option<C
     if *reason == "overload" {
         return;
     }
-    if let Some(suppressed) = api.refusal_log_limiter.admit(api.backend.now().boot_ms) {
+    if let Some(suppressed) = api.refusal_log_limiter.admit(api.backend.now().boot_time) {
         tracing::warn!(
             reason,
             http.path = path,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ampora_time::FleetTime;
+
 use crate::Api;
 
 /// The age of the last scheduled backup, and the maximum allowed age.
@@ -17,8 +19,8 @@ impl BackupAge {
     /// Returns `None` if no backups are scheduled.
     pub(crate) fn of(api: &Api) -> Option<Self> {
         let max = api.settings.backup_age_max?;
-        let (fleet, now_ms) = (api.backend.view().fleet, api.backend.now().fleet_ms);
-        let age = Duration::from_millis(fleet.backup_age_ms(now_ms).unwrap_or(now_ms));
+        let (fleet, now) = (api.backend.view().fleet, api.backend.now().fleet_time);
+        let age = Duration::from_millis(fleet.backup_age_ms(now).unwrap_or(now.ms_since(FleetTime::ZERO)));
         Some(Self { age, max })
     }
 

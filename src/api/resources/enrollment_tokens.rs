@@ -102,9 +102,9 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         hash: secrets::hash(&secret),
         uses: form.uses,
         expires_at: expiry.deadline_time,
-        expires_wall_ms: expiry.wall_ms,
+        expires_at_wall: expiry.wall_time,
         labels: validate_labels(form.labels.unwrap_or_default())?,
-        created_ms: now.wall_ms,
+        created_at: now.wall_time,
         created_by: write.origin.actor.clone(),
     };
     let proposal = CreateEnrollmentToken { token };
@@ -161,7 +161,7 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentToken {
     let used = view.fleet.enrolled_agent_count(&token.id);
-    let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_ms)) {
+    let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_time)) {
         EnrollmentTokenState::Expired
     } else if token.uses.is_some_and(|uses| used >= uses) {
         EnrollmentTokenState::Spent
@@ -169,9 +169,9 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
         EnrollmentTokenState::Active
     };
     rest::EnrollmentToken {
-        created_at: rfc3339(token.created_ms),
+        created_at: rfc3339(token.created_at),
         created_by: token.created_by.clone(),
-        expires_at: token.expires_wall_ms.map(rfc3339),
+        expires_at: token.expires_at_wall.map(rfc3339),
         id: token.id.clone(),
         labels: token.labels.iter().cloned().collect(),
         name: token.name.clone(),

@@ -13,6 +13,7 @@ use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
 use ampora_rest::agents::AgentState;
 use ampora_rest::rollouts::RolloutState;
 use ampora_rollouts::phase;
+use ampora_time::BootTime;
 
 use crate::Api;
 use crate::http::backend::RaftStatus;
@@ -29,7 +30,7 @@ const TIME_DIVISOR: u64 = 10;
 /// Limits how often the gauges are computed. Holds the earliest time of the next computation, in milliseconds since
 /// boot.
 #[derive(Debug, Default)]
-struct Sampler(tokio::sync::Mutex<u64>);
+struct Sampler(tokio::sync::Mutex<BootTime>);
 
 /// The totals from one scan of the fleet.
 #[derive(Debug, Default)]
@@ -53,15 +54,15 @@ struct GaugeCounts {
 /// Updates all sampled gauges, unless they were updated too recently.
 pub(crate) async fn sample(api: &Api) {
     let sampler = api.state::<Sampler>();
-    let mut next_ms = sampler.0.lock().await;
-    let began_ms = api.backend.now().boot_ms;
-    if began_ms < *next_ms {
+    let mut next_at = sampler.0.lock().await;
+    let began_at = api.backend.now().boot_time;
+    if began_at < *next_at {
         return;
     }
     update_gauges(api).await;
-    let ended_ms = api.backend.now().boot_ms;
-    let took_ms = ended_ms.saturating_sub(began_ms);
-    *next_ms = ended_ms + took_ms * (TIME_DIVISOR - 1);
+    let ended_at = api.backend.now().boot_time;
+    let took_ms = ended_at.ms_since(began_at);
+    *next_at = ended_at + took_ms * (TIME_DIVISOR - 1);
 }
 
 async fn update_gauges(api: &Api) {

@@ -120,7 +120,7 @@ async fn remove_agent(app: &TestApp, n: u8) {
 /// Advances time past the retention period and removes one dispatch.
 fn retire_dispatch(app: &TestApp, n: u8) {
     let mut now = app.memory.now();
-    now.fleet_ms += DISPATCH_KEPT_MS;
+    now.fleet_time += DISPATCH_KEPT_MS;
     app.set_now(now);
     let fleet = app.memory.view().fleet;
     let ids: Vec<DispatchId> = fleet.dispatches(None).map(|dispatch| dispatch.id).collect();

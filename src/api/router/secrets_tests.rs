@@ -7,12 +7,13 @@ use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_raft::records::{AgentUpdate, ConfigStatus, Health};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position};
+use ampora_time::WallTime;
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::backend::Backend;
 use crate::router::openapi;
-use crate::testing::{TestApp, WALL_MS};
+use crate::testing::{TestApp, WALL_TIME};
 
 const SECRET: &str = "S3CRETx9";
 
@@ -47,7 +48,7 @@ async fn app() -> (TestApp, InstanceUid) {
     report_secret(&app, uid, &error, &document);
     let kinds = [EventKind::Description, EventKind::Health, EventKind::ConfigStatus];
     let items = (1..).zip(kinds).map(|(seq, kind)| Item {
-        position: Position { at_ms: WALL_MS, stream: StreamId(9), seq },
+        position: Position { at: WALL_TIME, stream: StreamId(9), seq },
         node: NodeId(1),
         fence: Fence(1),
         kind,
@@ -76,7 +77,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
                 precedes_offer: false,
                 status: Arc::from(error),
                 last_error: Arc::from(error),
-                since_ms: 0,
+                since: WallTime::ZERO,
                 body: Some(app.store_json(tree)),
             }),
             effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ampora_raft::records::Role;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 use http::Method;
 
 use super::{Access, routes};

@@ -5,7 +5,7 @@ use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::{CreateEnrollmentToken, Proposal, SessionOp};
 use ampora_raft::records::EnrollmentToken;
 
-use super::{TestApp, WALL_MS};
+use super::{TestApp, WALL_TIME};
 
 impl TestApp {
     /// Enrolls an agent with a new token that assigns `labels` to it. The labels must be sorted by key.
@@ -17,9 +17,9 @@ impl TestApp {
             hash: [9; 32],
             uses: None,
             expires_at: None,
-            expires_wall_ms: None,
+            expires_at_wall: None,
             labels: labels.map(|(key, value)| ((*key).into(), (*value).into())).collect(),
-            created_ms: WALL_MS,
+            created_at: WALL_TIME,
             created_by: "".into(),
         };
         self.apply(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));

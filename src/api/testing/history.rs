@@ -6,6 +6,7 @@ use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item, PartialPage, Query};
+use ampora_time::WallTime;
 
 use super::TestApp;
 
@@ -29,7 +30,7 @@ impl FakeHistory {
 
     pub(super) fn fleet_at(
         &self,
-        at_ms: u64,
+        at: WallTime,
         after: Option<InstanceUid>,
         limit: u16,
     ) -> Result<FleetSnapshot, HistoryError> {
@@ -40,7 +41,7 @@ impl FakeHistory {
         let remaining = remaining.filter(|(uid, _)| after.is_none_or(|after| **uid > after));
         let agents = remaining.map(|(uid, items)| {
             let mut newest: BTreeMap<EventKind, Item> = BTreeMap::new();
-            for item in items.iter().filter(|item| item.position.at_ms <= at_ms) {
+            for item in items.iter().filter(|item| item.position.at <= at) {
                 let is_newer = newest
                     .get(&item.kind)
                     .is_none_or(|current| (current.fence, current.position) < (item.fence, item.position));

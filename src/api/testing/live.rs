@@ -8,7 +8,7 @@ use ampora_raft::records::{AgentUpdate, Health, Silence};
 use http::Method;
 use serde_json::Value;
 
-use super::{TestApp, WALL_MS};
+use super::{TestApp, WALL_TIME};
 use crate::Api;
 use crate::admin;
 use crate::http::backend::Backend;
@@ -35,7 +35,7 @@ impl TestApp {
             precedes_offer: false,
             status: Arc::default(),
             last_error: error.into(),
-            since_ms: WALL_MS,
+            since: WALL_TIME,
             body: None,
         };
         self.report(uid, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
@@ -45,7 +45,7 @@ impl TestApp {
     /// set, and as stale otherwise.
     pub(crate) fn report_silence(&self, uid: InstanceUid, is_long: bool) -> Silence {
         let fence = self.memory.view().fleet.agent(uid).unwrap().session.unwrap().fence;
-        let silence = Silence { fence, since_ms: WALL_MS, is_long };
+        let silence = Silence { fence, since: WALL_TIME, is_long };
         self.apply(Proposal::NoteSilence(NoteSilence { notes: vec![(uid, SilenceNote::Silent(silence))] }));
         silence
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{Role, Token};
+use ampora_time::WallTime;
 
 use crate::access::secrets::{PREFIX, hash, text};
 
@@ -32,7 +33,7 @@ pub fn renew(
     data_dir: &Path,
     node: NodeId,
     fleet: &Fleet,
-    wall_ms: u64,
+    wall_time: WallTime,
     random: [u8; 32],
 ) -> io::Result<Option<Token>> {
     let path = path(data_dir);
@@ -57,9 +58,9 @@ pub fn renew(
         name: "admin".into(),
         role: Role::Admin,
         hash: hash(&secret),
-        created_ms: wall_ms,
+        created_at: wall_time,
         expires_at: None,
-        expires_wall_ms: None,
+        expires_at_wall: None,
         created_by: None,
     }))
 }
@@ -86,7 +87,7 @@ mod tests {
     #[test]
     fn first_start_writes_a_token_that_only_its_owner_can_read() {
         let dir = tempfile::tempdir().unwrap();
-        let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32]).unwrap().unwrap();
+        let token = renew(dir.path(), NodeId(1), &Fleet::default(), WallTime::from_ms(5), [7; 32]).unwrap().unwrap();
         let stored = std::fs::read_to_string(path(dir.path())).unwrap();
         assert_eq!(stored, format!("{}\n", text([7; 32])));
         assert_eq!(token.hash, hash(stored.trim_end()));
@@ -98,8 +99,8 @@ mod tests {
     fn a_token_that_was_written_but_not_proposed_is_proposed_again() {
         let dir = tempfile::tempdir().unwrap();
         let fleet = Fleet::default();
-        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32]).unwrap();
-        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32]).unwrap();
+        let first = renew(dir.path(), NodeId(1), &fleet, WallTime::from_ms(5), [7; 32]).unwrap();
+        let second = renew(dir.path(), NodeId(1), &fleet, WallTime::from_ms(5), [8; 32]).unwrap();
         assert_eq!(first, second);
     }
 }

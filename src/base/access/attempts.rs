@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 
+use ampora_time::BootTime;
 use parking_lot::Mutex;
 
 /// The number of failures that a client may have in quick succession. It leaves room for typing errors, and for
@@ -27,9 +28,9 @@ pub struct FailedAttempts {
 #[derive(Debug, Default)]
 struct AttemptTable {
     /// The time at which all failures of a client will have expired.
-    all_expired_ms: BTreeMap<IpAddr, u64>,
+    all_expired_at: BTreeMap<IpAddr, BootTime>,
     /// The same entries, ordered by that time.
-    by_expiry: BTreeSet<(u64, IpAddr)>,
+    by_expiry: BTreeSet<(BootTime, IpAddr)>,
 }
 
 /// A client has failed too often.
@@ -45,37 +46,37 @@ impl FailedAttempts {
     /// # Errors
     /// Returns the time to wait if the client has failed too often. The response should then carry
     /// that time instead of the reason for the failure.
-    pub fn record_failure(&self, client: IpAddr, now_ms: u64) -> Result<(), TooManyAttempts> {
+    pub fn record_failure(&self, client: IpAddr, now: BootTime) -> Result<(), TooManyAttempts> {
         let client = client_network(client);
         let mut table = self.table.lock();
-        let all_expired_ms = table.all_expired_ms.get(&client).copied().unwrap_or(0);
-        let new_expiry_ms = all_expired_ms.max(now_ms) + EXPIRY_MS;
-        let excess_ms = new_expiry_ms.saturating_sub(now_ms + BURST_FAILURES * EXPIRY_MS);
+        let all_expired_at = table.all_expired_at.get(&client).copied().unwrap_or_default();
+        let new_expiry = all_expired_at.max(now) + EXPIRY_MS;
+        let excess_ms = new_expiry.ms_since(now + BURST_FAILURES * EXPIRY_MS);
         if excess_ms > 0 {
             return Err(TooManyAttempts { retry_after_seconds: excess_ms.div_ceil(1_000).max(1) });
         }
-        table.put(client, all_expired_ms, new_expiry_ms);
+        table.put(client, all_expired_at, new_expiry);
         Ok(())
     }
 
     /// Returns whether a client has failed several times recently.
-    pub fn is_suspect(&self, client: IpAddr, now_ms: u64) -> bool {
+    pub fn is_suspect(&self, client: IpAddr, now: BootTime) -> bool {
         let table = self.table.lock();
-        let all_expired_ms = table.all_expired_ms.get(&client_network(client)).copied().unwrap_or(0);
-        all_expired_ms >= now_ms + SUSPECT_FAILURES * EXPIRY_MS
+        let all_expired_at = table.all_expired_at.get(&client_network(client)).copied().unwrap_or_default();
+        all_expired_at >= now + SUSPECT_FAILURES * EXPIRY_MS
     }
 }
 
 impl AttemptTable {
-    fn put(&mut self, client: IpAddr, old_ms: u64, new_ms: u64) {
-        if self.all_expired_ms.insert(client, new_ms).is_some() {
-            self.by_expiry.remove(&(old_ms, client));
+    fn put(&mut self, client: IpAddr, old_expiry: BootTime, new_expiry: BootTime) {
+        if self.all_expired_at.insert(client, new_expiry).is_some() {
+            self.by_expiry.remove(&(old_expiry, client));
         }
-        self.by_expiry.insert((new_ms, client));
-        if self.all_expired_ms.len() > CLIENTS_MAX
+        self.by_expiry.insert((new_expiry, client));
+        if self.all_expired_at.len() > CLIENTS_MAX
             && let Some((_, evicted)) = self.by_expiry.pop_first()
         {
-            self.all_expired_ms.remove(&evicted);
+            self.all_expired_at.remove(&evicted);
         }
     }
 }
@@ -102,15 +103,15 @@ mod tests {
         let attempts = FailedAttempts::default();
         let guesser = IpAddr::V4(Ipv4Addr::LOCALHOST);
         for n in 0..BURST_FAILURES {
-            assert_eq!(attempts.is_suspect(guesser, 5_000), n >= SUSPECT_FAILURES);
-            assert_eq!(attempts.record_failure(guesser, 5_000), Ok(()));
+            assert_eq!(attempts.is_suspect(guesser, BootTime::from_ms(5_000)), n >= SUSPECT_FAILURES);
+            assert_eq!(attempts.record_failure(guesser, BootTime::from_ms(5_000)), Ok(()));
         }
-        assert!(!attempts.is_suspect(guesser, 65_000));
-        let wait = attempts.record_failure(guesser, 5_000);
+        assert!(!attempts.is_suspect(guesser, BootTime::from_ms(65_000)));
+        let wait = attempts.record_failure(guesser, BootTime::from_ms(5_000));
         assert_eq!(wait, Err(TooManyAttempts { retry_after_seconds: 1 }));
-        assert_eq!(attempts.record_failure(Ipv4Addr::new(10, 0, 0, 1).into(), 5_000), Ok(()));
-        assert_eq!(attempts.record_failure(guesser, 6_000), Ok(()));
-        assert!(attempts.record_failure(guesser, 6_000).is_err());
+        assert_eq!(attempts.record_failure(Ipv4Addr::new(10, 0, 0, 1).into(), BootTime::from_ms(5_000)), Ok(()));
+        assert_eq!(attempts.record_failure(guesser, BootTime::from_ms(6_000)), Ok(()));
+        assert!(attempts.record_failure(guesser, BootTime::from_ms(6_000)).is_err());
     }
 
     #[test]
@@ -118,19 +119,19 @@ mod tests {
         let attempts = FailedAttempts::default();
         let address = |n: u128| IpAddr::V6(Ipv6Addr::from_bits(0x2001 << 112 | n));
         for n in 0..BURST_FAILURES {
-            assert_eq!(attempts.record_failure(address(u128::from(n)), 0), Ok(()));
+            assert_eq!(attempts.record_failure(address(u128::from(n)), BootTime::ZERO), Ok(()));
         }
-        assert!(attempts.record_failure(address(u128::from(BURST_FAILURES)), 0).is_err());
-        assert_eq!(attempts.record_failure(address(1 << 64), 0), Ok(()));
+        assert!(attempts.record_failure(address(u128::from(BURST_FAILURES)), BootTime::ZERO).is_err());
+        assert_eq!(attempts.record_failure(address(1 << 64), BootTime::ZERO), Ok(()));
     }
 
     #[test]
     fn the_table_is_bounded() {
         let attempts = FailedAttempts::default();
         for n in 0..40_000_u32 {
-            assert_eq!(attempts.record_failure(Ipv4Addr::from_bits(n).into(), u64::from(n)), Ok(()));
+            assert_eq!(attempts.record_failure(Ipv4Addr::from_bits(n).into(), BootTime::from_ms(n.into())), Ok(()));
         }
         let table = attempts.table.lock();
-        assert_eq!((table.all_expired_ms.len(), table.by_expiry.len()), (CLIENTS_MAX, CLIENTS_MAX));
+        assert_eq!((table.all_expired_at.len(), table.by_expiry.len()), (CLIENTS_MAX, CLIENTS_MAX));
     }
 }

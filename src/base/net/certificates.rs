@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::time::Clock;
+use ampora_time::{Clock, WallTime};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -57,7 +57,7 @@ struct ReloadState {
 struct ValidityState {
     validity: Validity,
     /// The last validity warning and its wall time.
-    last_warning: Option<(DateProblem, u64)>,
+    last_warning: Option<(DateProblem, WallTime)>,
 }
 
 /// The result of checking the files.
@@ -97,7 +97,7 @@ impl Certificates {
             }),
             validity_state: Mutex::new(ValidityState { validity, last_warning: None }),
         };
-        this.log_date_problem(SystemClock.wall_ms());
+        this.log_date_problem(SystemClock.wall_time());
         Ok(Some(Arc::new(this)))
     }
 
@@ -131,7 +131,7 @@ impl Certificates {
                 let this = this.clone();
                 let reload = spawner.spawn_blocking(move || {
                     this.reload(force);
-                    this.log_date_problem(SystemClock.wall_ms());
+                    this.log_date_problem(SystemClock.wall_time());
                 });
                 // A panic has been logged already, and the next check may succeed.
                 drop(reload.await);
@@ -209,29 +209,27 @@ impl Certificates {
         metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
     }
 
-    /// Returns the certificates' validity problem at `wall_ms`, if any, with a description.
-    pub fn date_problem(&self, wall_ms: u64) -> Option<(DateProblem, String)> {
+    /// Returns the certificates' validity problem at `wall_time`, if any, with a description.
+    pub fn date_problem(&self, wall_time: WallTime) -> Option<(DateProblem, String)> {
         let validity = self.validity_state.lock().validity;
-        let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
+        let problem = validity.problem(i64::try_from(wall_time.as_ms() / 1000).unwrap_or(i64::MAX))?;
         let (wording, date_s) = match problem {
             DateProblem::ExpiresSoon => ("expires soon: clients will refuse it after", validity.until_s),
             DateProblem::Expired => ("has expired: it was valid until", validity.until_s),
             DateProblem::NotValidYet => ("is not valid yet: clients refuse it until", validity.from_s),
         };
-        let date = rfc3339(u64::try_from(date_s).unwrap_or(0).saturating_mul(1000));
+        let date = rfc3339(WallTime::from_ms(u64::try_from(date_s).unwrap_or(0).saturating_mul(1000)));
         Some((problem, format!("the certificate in {}.tls.cert_file {wording} {date}", self.listener)))
     }
 
     /// Logs a validity problem when it begins, and then daily. Returns the problem if it was logged.
-    fn log_date_problem(&self, wall_ms: u64) -> Option<DateProblem> {
-        let (problem, text) = self.date_problem(wall_ms)?;
+    fn log_date_problem(&self, wall_time: WallTime) -> Option<DateProblem> {
+        let (problem, text) = self.date_problem(wall_time)?;
         let last_warning = &mut self.validity_state.lock().last_warning;
-        if last_warning
-            .is_some_and(|(before, at_ms)| before == problem && wall_ms.abs_diff(at_ms) < WARNING_INTERVAL_MS)
-        {
+        if last_warning.is_some_and(|(before, at)| before == problem && wall_time.abs_diff(at) < WARNING_INTERVAL_MS) {
             return None;
         }
-        *last_warning = Some((problem, wall_ms));
+        *last_warning = Some((problem, wall_time));
         tracing::warn!("{text}");
         Some(problem)
     }

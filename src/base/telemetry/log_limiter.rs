@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ampora_time::BootTime;
 use parking_lot::Mutex;
 
 /// The period of the rate limit.
@@ -18,8 +19,8 @@ pub struct LogLimiter {
 
 #[derive(Debug, Default)]
 struct Period {
-    /// The end of the period, in milliseconds of boot time.
-    ends_ms: u64,
+    /// The end of the period.
+    ends_at: BootTime,
     logged: u32,
     suppressed: u64,
 }
@@ -27,11 +28,11 @@ struct Period {
 impl LogLimiter {
     /// Decides whether a refusal may be logged. Returns the number of refusals suppressed since the last logged one, or
     /// `None` if this one is suppressed too.
-    pub fn admit(&self, now_ms: u64) -> Option<u64> {
+    pub fn admit(&self, now: BootTime) -> Option<u64> {
         let mut period = self.period.lock();
-        if now_ms >= period.ends_ms {
+        if now >= period.ends_at {
             let period_ms = u64::try_from(PERIOD.as_millis()).unwrap_or(u64::MAX);
-            period.ends_ms = now_ms.saturating_add(period_ms);
+            period.ends_at = now + period_ms;
             period.logged = 0;
         }
         if period.logged >= LINES_MAX {
@@ -51,10 +52,10 @@ mod tests {
     fn lines_are_limited_and_suppressed_ones_are_counted() {
         let limiter = LogLimiter::default();
         for _ in 0..LINES_MAX {
-            assert_eq!(limiter.admit(1_000), Some(0));
+            assert_eq!(limiter.admit(BootTime::from_ms(1_000)), Some(0));
         }
-        assert_eq!((limiter.admit(1_000), limiter.admit(10_999)), (None, None));
-        assert_eq!(limiter.admit(11_000), Some(2));
-        assert_eq!(limiter.admit(11_000), Some(0));
+        assert_eq!((limiter.admit(BootTime::from_ms(1_000)), limiter.admit(BootTime::from_ms(10_999))), (None, None));
+        assert_eq!(limiter.admit(BootTime::from_ms(11_000)), Some(2));
+        assert_eq!(limiter.admit(BootTime::from_ms(11_000)), Some(0));
     }
 }

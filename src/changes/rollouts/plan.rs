@@ -8,6 +8,7 @@ use ampora_raft::proposal::{Rendered, StartRollout};
 use ampora_raft::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
 use ampora_rollouts::schedule::{Schedule, is_time_zone};
+use ampora_time::WallTime;
 
 use crate::ChangeError;
 use crate::names::{parse_group_selector, validate_name};
@@ -21,22 +22,22 @@ const MINUTES_PER_DAY: u16 = 24 * 60;
 ///
 /// # Errors
 /// Fails at the first field that is not valid.
-pub fn to_proposal(request: &NewRollout, wall_ms: u64) -> Result<StartRollout, ChangeError> {
+pub fn to_proposal(request: &NewRollout, wall_time: WallTime) -> Result<StartRollout, ChangeError> {
     let replaces = request.replaces.as_deref().map(str::parse).transpose();
     let replaces = replaces.map_err(|_| ChangeError::invalid("/replaces", "the rollout ID must be a number"))?;
-    let plan = to_plan(request, wall_ms)?;
+    let plan = to_plan(request, wall_time)?;
     Ok(StartRollout {
         group: validate_name(&request.group, "/group")?,
         configuration: validate_name(&request.configuration.name, "/configuration/name")?,
         version: request.configuration.version,
         rendered: Rendered::default(),
-        held_until_ms: plan.as_ref().and_then(|plan| Schedule::of(plan, wall_ms).held_until_ms()),
+        held_until: plan.as_ref().and_then(|plan| Schedule::of(plan, wall_time).held_until()),
         plan: plan.map(Arc::new),
         replaces: replaces.map(RolloutId),
     })
 }
 
-fn to_plan(request: &NewRollout, wall_ms: u64) -> Result<Option<StagedPlan>, ChangeError> {
+fn to_plan(request: &NewRollout, wall_time: WallTime) -> Result<Option<StagedPlan>, ChangeError> {
     let Some(stages) = &request.stages else {
         if request.gates.is_some()
             || request.on_gate.is_some()
@@ -49,15 +50,15 @@ fn to_plan(request: &NewRollout, wall_ms: u64) -> Result<Option<StagedPlan>, Cha
     };
     StagedPlan::check_stage_count(stages.len())?;
     let stages = stages.iter().enumerate().map(|(index, stage)| to_stage(stage, index));
-    let start_ms = request.start_at.as_deref().map(|text| {
-        let start_ms = parse_rfc3339(text).filter(|ms| ms.saturating_sub(wall_ms) <= START_AHEAD_MS_MAX);
-        start_ms.ok_or_else(|| ChangeError::invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
+    let start_at = request.start_at.as_deref().map(|text| {
+        let start_at = parse_rfc3339(text).filter(|at| at.ms_since(wall_time) <= START_AHEAD_MS_MAX);
+        start_at.ok_or_else(|| ChangeError::invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
     });
     Ok(Some(StagedPlan {
         stages: stages.collect::<Result<_, _>>()?,
         gates: to_gates(request.gates.unwrap_or_default()),
         on_gate: request.on_gate.as_ref().map(to_action).transpose()?.unwrap_or_default(),
-        start_ms: start_ms.transpose()?,
+        start_at: start_at.transpose()?,
         window: request.window.as_ref().map(to_window).transpose()?,
     }))
 }

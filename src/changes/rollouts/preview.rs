@@ -35,7 +35,7 @@ pub async fn of(fleet: &Fleet, record: &RolloutRecord, would_change: WouldChange
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
         stages: stages.collect(),
-        starts_at: record.held_until_ms.map(rfc3339),
+        starts_at: record.held_until.map(rfc3339),
         to: group_version(&record.to),
         would_change,
         region: None,

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use ampora_base::timestamp::parse_rfc3339;
+use ampora_time::WallTime;
 use serde_json::Value;
 
 use super::text::escape;
@@ -41,11 +42,11 @@ pub(super) fn short_hash(hash: &str) -> String {
 }
 
 /// Formats the age of a timestamp. A future time is shown as "now".
-pub(super) fn age(timestamp: &str, now_ms: u64) -> String {
-    let Some(at_ms) = parse_rfc3339(timestamp) else {
+pub(super) fn age(timestamp: &str, now: WallTime) -> String {
+    let Some(at) = parse_rfc3339(timestamp) else {
         return cell(timestamp);
     };
-    let seconds = now_ms.saturating_sub(at_ms) / 1000;
+    let seconds = now.ms_since(at) / 1000;
     match seconds {
         0 => "now".to_owned(),
         1..=119 => format!("{seconds}s ago"),
@@ -76,16 +77,16 @@ mod tests {
 
     #[test]
     fn missing_and_empty_values_become_a_dash() {
-        assert_eq!([cell(""), optional(None::<u8>), joined([""; 0], ","), age("", 0)], ["-"; 4]);
+        assert_eq!([cell(""), optional(None::<u8>), joined([""; 0], ","), age("", WallTime::ZERO)], ["-"; 4]);
         assert_eq!([cell("\u{1b}"), optional(Some(3)), joined(["a", "b"], ",")], ["\\u{1b}", "3", "a,b"]);
     }
 
     #[test]
     fn ages_have_one_unit() {
         let at = "1970-01-01T00:00:10.000Z";
-        let ages = [0, 119, 120, 7_200, 172_800].map(|seconds| age(at, (10 + seconds) * 1000));
+        let ages = [0, 119, 120, 7_200, 172_800].map(|seconds| age(at, WallTime::from_ms((10 + seconds) * 1000)));
         assert_eq!(ages, ["now", "119s ago", "2m ago", "2h ago", "2d ago"]);
-        assert_eq!(age(at, 0), "now");
-        assert_eq!(age("soon", 0), "soon");
+        assert_eq!(age(at, WallTime::ZERO), "now");
+        assert_eq!(age("soon", WallTime::ZERO), "soon");
     }
 }

@@ -11,6 +11,7 @@ use ampora_rest::checks::{
 };
 use ampora_rest::client::Reply;
 use ampora_rest::configurations::NewFile;
+use ampora_time::WallTime;
 use bytes::Bytes;
 use clap::Args;
 
@@ -135,7 +136,7 @@ fn print_report(report: &Reply<CheckedConfiguration>, files: &[InputFile], outpu
     if output.is_human_readable() {
         return print(&report_text(&report.body, files));
     }
-    output.show(report, MACHINE_READABLE, 0)
+    output.show(report, MACHINE_READABLE, WallTime::ZERO)
 }
 
 fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {

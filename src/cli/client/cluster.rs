@@ -107,7 +107,7 @@ const JOIN_TOKENS: Renderers<JoinTokenList> = Renderers {
             .column("STATE", |token| &token.state)
             .column("USES", |token| format!("{} of {}", token.nodes.len(), token.uses))
             .column("NODES", |token| joined(&token.nodes, ", "))
-            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("CREATED", |token| age(&token.created_at, options.now))
             .column("BY", |token| &token.created_by)
             .column("EXPIRES", |token| &token.expires_at)
             .render("there are no join tokens")

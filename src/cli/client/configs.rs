@@ -212,7 +212,7 @@ fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
         .column(if options.is_wide { "FULL HASH" } else { "HASH" }, |item| {
             hash_cell(item.hash.as_deref().unwrap_or_default(), options)
         })
-        .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now_ms))
+        .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now))
         .column("BY", |item| optional(item.updated_by.as_ref()))
         .render("there are no configurations: create one with `ampora configs put NAME FILE`")
 }
@@ -222,7 +222,7 @@ fn versions_text(configuration: &Configuration, options: &RenderOptions) -> Stri
         .column("VERSION", |item| version_name(&item.name, item.version))
         .column("HASH", |item| hash_cell(&item.hash, options))
         .column("BYTES", |item| item.files.iter().map(|file| u64::from(file.size)).sum::<u64>())
-        .column("CREATED", |item| age(&item.created_at, options.now_ms))
+        .column("CREATED", |item| age(&item.created_at, options.now))
         .column("BY", |item| &item.created_by)
         .column("COMMENT", |item| &item.comment)
         .render("there are no versions")
@@ -255,7 +255,7 @@ fn details_text(shown: &VersionWithFiles, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("version", version_name(&shown.name, shown.version)),
         ("hash", cell(&shown.hash)),
-        ("created", format!("{} by {}", age(&shown.created_at, options.now_ms), cell(&shown.created_by))),
+        ("created", format!("{} by {}", age(&shown.created_at, options.now), cell(&shown.created_by))),
     ];
     lines.extend(unless_empty(&shown.comment).map(|comment| ("comment", comment)));
     let mut text = card(&lines);

@@ -82,15 +82,15 @@ fn list_text(list: &DispatchList, options: &RenderOptions) -> String {
         .column("TARGET", |item| target_text(&item.target))
         .column("STATE", |item| &item.state)
         .column("DELIVERIES", deliveries_text)
-        .column("CREATED", |item| age(&item.created_at, options.now_ms))
+        .column("CREATED", |item| age(&item.created_at, options.now))
         .wide("BY", |item| &item.created_by)
         .wide("EXPIRES", |item| &item.expires_at)
-        .wide("FINISHED", |item| age(item.finished_at.as_deref().unwrap_or_default(), options.now_ms))
+        .wide("FINISHED", |item| age(item.finished_at.as_deref().unwrap_or_default(), options.now))
         .render("no dispatches: `ampora agents restart` and `ampora agents push` create them")
 }
 
 fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) -> String {
-    let age = |at: &str| age(at, options.now_ms);
+    let age = |at: &str| age(at, options.now);
     let mut lines = vec![
         ("dispatch", cell(&summary.id)),
         ("action", cell(action_text(&summary.action))),

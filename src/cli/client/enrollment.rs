@@ -75,7 +75,7 @@ const LIST: Renderers<EnrollmentTokenList> = Renderers {
             .column("STATE", |token| &token.state)
             .column("USED", uses_text)
             .column("LABELS", labels_text)
-            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
             .wide("BY", |token| &token.created_by)
             .render("there are no enrollment tokens: create one with `ampora enrollment create NAME`")

@@ -236,7 +236,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .wide("PACE", |group| &group.pace)
         .wide("SETTLED", |group| optional(group.settled.as_ref()))
         .wide("NEXT", |group| optional(group.next.as_ref()))
-        .wide("CHANGED", |group| age(&group.changed_at, options.now_ms))
+        .wide("CHANGED", |group| age(&group.changed_at, options.now))
         .wide("BY", |group| &group.changed_by)
         .render("no groups: create one with `ampora groups put dev --selector env=dev --config CONFIGURATION`")
 }
@@ -256,9 +256,9 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     }
     if let Some(window) = &group.window {
         let agents = counted(window.agents.into(), "agent", "agents");
-        lines.push(("window", format!("{agents}, opened {}", age(&window.opened_at, options.now_ms))));
+        lines.push(("window", format!("{agents}, opened {}", age(&window.opened_at, options.now))));
     }
-    lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now_ms), cell(&group.changed_by))));
+    lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
     lines.extend(variables::lines(group));
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
     card(&lines) + &warnings_text(group.warnings.iter().flatten())

@@ -4,8 +4,8 @@
 //! The commands get all information about the fleet from the REST API.
 
 use ampora_base::clock::SystemClock;
-use ampora_raft::time::Clock;
 use ampora_rest::client::Reply;
+use ampora_time::Clock;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
@@ -68,7 +68,7 @@ struct CommandContext {
 impl CommandContext {
     /// Prints a response.
     fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
-        self.output.show(reply, renderers, SystemClock.wall_ms())
+        self.output.show(reply, renderers, SystemClock.wall_time())
     }
 
     /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.

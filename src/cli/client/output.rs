@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use ampora_rest::client::Reply;
+use ampora_time::WallTime;
 use serde_json::Value;
 
 use super::error::ClientError;
@@ -43,10 +44,10 @@ impl Output {
         &self,
         reply: &Reply<T>,
         renderers: Renderers<T>,
-        now_ms: u64,
+        now: WallTime,
     ) -> Result<String, ClientError> {
         Ok(match self.format {
-            Format::Table | Format::Wide => (renderers.text)(&reply.body, &self.options(now_ms)),
+            Format::Table | Format::Wide => (renderers.text)(&reply.body, &self.options(now)),
             Format::Json => format!("{}\n", escape_json(&reply.json)),
             Format::Yaml => to_yaml(&reply.json)?,
             Format::Name => (renderers.names)(&reply.body).iter().map(|name| format!("{}\n", escape(name))).collect(),
@@ -54,8 +55,8 @@ impl Output {
     }
 
     /// Prints a response.
-    pub(super) fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>, now_ms: u64) -> Result<(), CliError> {
-        print(&self.render(reply, renderers, now_ms)?)
+    pub(super) fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>, now: WallTime) -> Result<(), CliError> {
+        print(&self.render(reply, renderers, now)?)
     }
 
     /// Returns whether the format is `table` or `wide`.
@@ -64,8 +65,8 @@ impl Output {
     }
 
     /// Returns the options for rendering text.
-    pub(super) fn options(&self, now_ms: u64) -> RenderOptions {
-        RenderOptions { is_wide: self.format == Format::Wide, now_ms }
+    pub(super) fn options(&self, now: WallTime) -> RenderOptions {
+        RenderOptions { is_wide: self.format == Format::Wide, now }
     }
 }
 
@@ -123,7 +124,7 @@ mod tests {
             names: |response| vec![response["a"].to_string(), "b".to_owned()],
         };
         let output = Output { format, is_terminal: false, shows_progress: false, can_prompt: false };
-        output.render(&response.clone().into(), renderers, 0).unwrap()
+        output.render(&response.clone().into(), renderers, WallTime::ZERO).unwrap()
     }
 
     #[test]

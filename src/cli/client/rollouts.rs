@@ -148,11 +148,11 @@ fn list_text(list: &RolloutList, options: &RenderOptions) -> String {
         .column("STATE", state_text)
         .column("CONFIRMED", confirmed_text)
         .column("FAILED", |rollout| rollout.counts.failed.saturating_add(rollout.counts.unhealthy))
-        .column("STARTED", |rollout| age(&rollout.started_at, options.now_ms))
+        .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)
         .wide("FROM", |rollout| optional(rollout.from.as_ref()))
         .wide("PLAN", |rollout| &rollout.plan)
-        .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now_ms))))
+        .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now))))
         .render("no rollouts: `ampora groups put GROUP --config NAME` starts one")
 }
 
@@ -169,8 +169,8 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
     lines.extend(rollout.until.as_ref().map(|until| ("until", cell(until))));
     lines.extend(stages::plan_lines(rollout));
-    lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now_ms), cell(&rollout.started_by))));
-    lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now_ms))));
+    lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
+    lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
     lines.push(("confirmed", format!("{} agents", confirmed_text(rollout))));
     let counts = &rollout.counts;
     let problems = [("failed", counts.failed), ("unhealthy", counts.unhealthy), ("silent", counts.silent)];

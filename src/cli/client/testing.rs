@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_rest::agents::{Agent, AgentConfig, AgentState, ConfigCondition, ConfigStatus};
+use ampora_time::WallTime;
 use uuid::Uuid;
 
 use super::output::Renderers;
@@ -13,8 +14,8 @@ pub(super) const A_MINUTE_AGO: &str = "1970-01-01T00:00:00.000Z";
 
 /// Returns what a command prints for a response: its table, its wide table if that differs, and its names.
 pub(super) fn rendered<T>(renderers: Renderers<T>, response: &T) -> String {
-    let [narrow, wide] =
-        [false, true].map(|is_wide| (renderers.text)(response, &RenderOptions { is_wide, now_ms: 60_000 }));
+    let [narrow, wide] = [false, true]
+        .map(|is_wide| (renderers.text)(response, &RenderOptions { is_wide, now: WallTime::from_ms(60_000) }));
     let wide = if wide == narrow { String::new() } else { format!("--- wide\n{wide}") };
     format!("{narrow}{wide}--- name\n{}", (renderers.names)(response).join("\n"))
 }

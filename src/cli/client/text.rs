@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use ampora_time::WallTime;
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
@@ -10,8 +11,8 @@ use serde_json::Value;
 pub(super) struct RenderOptions {
     /// Whether to show additional columns.
     pub(super) is_wide: bool,
-    /// The current wall time in milliseconds, from which ages such as `5m ago` are computed.
-    pub(super) now_ms: u64,
+    /// The current time, from which ages such as `5m ago` are computed.
+    pub(super) now: WallTime,
 }
 
 /// Escapes terminal control characters in untrusted text.

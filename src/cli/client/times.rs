@@ -2,7 +2,7 @@
 
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::{parse_rfc3339, rfc3339};
-use ampora_raft::time::Clock;
+use ampora_time::{Clock, WallTime};
 
 /// The duration units, in seconds.
 const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
@@ -37,11 +37,11 @@ fn parse_duration(text: &str) -> Option<u64> {
 
 /// Converts a time argument to RFC 3339, using the local clock to resolve an age such as `24h` (24 hours ago).
 pub(super) fn parse_time(text: &str) -> Result<String, String> {
-    time_relative_to(text, SystemClock.wall_ms())
+    time_relative_to(text, SystemClock.wall_time())
 }
 
 /// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
-fn time_relative_to(text: &str, now_ms: u64) -> Result<String, String> {
+fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
     let invalid = || {
         "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
          3339 (2026-12-17T10:00:00+01:00)"
@@ -53,7 +53,7 @@ fn time_relative_to(text: &str, now_ms: u64) -> Result<String, String> {
     // A bare number is ambiguous: it could be seconds or a year.
     let age_seconds = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
     if let Some(seconds) = age_seconds {
-        return Ok(rfc3339(now_ms.saturating_sub(seconds.saturating_mul(1000))));
+        return Ok(rfc3339(now - seconds.saturating_mul(1000)));
     }
     let text = text.replacen(' ', "T", 1);
     // The length shows whether the text ends after the date, the minutes or the seconds.
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn times_are_ages_dates_or_rfc_3339() {
-        let now_ms = parse_rfc3339("2026-12-18T10:00:00Z").unwrap();
+        let now = parse_rfc3339("2026-12-18T10:00:00Z").unwrap();
         for (text, expected) in [
             ("24h", "2026-12-17T10:00:00.000Z"),
             ("1d12h", "2026-12-16T22:00:00.000Z"),
@@ -114,10 +114,10 @@ mod tests {
             ("2026-12-17 10:00:30", "2026-12-17T10:00:30Z"),
             ("2026-12-17T10:00:00+01:00", "2026-12-17T10:00:00+01:00"),
         ] {
-            assert_eq!(time_relative_to(text, now_ms).as_deref(), Ok(expected), "{text}");
+            assert_eq!(time_relative_to(text, now).as_deref(), Ok(expected), "{text}");
         }
         for bad in ["", "today", "24", "2026", "2026-13-01", "2026-12-17T25:00", "17.12.2026", "-24h", "2026-12-1é"] {
-            assert!(time_relative_to(bad, now_ms).is_err(), "{bad}");
+            assert!(time_relative_to(bad, now).is_err(), "{bad}");
         }
     }
 }

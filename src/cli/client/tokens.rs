@@ -59,7 +59,7 @@ const LIST: Renderers<TokenList> = Renderers {
             .column("ID", |token| &token.id)
             .column("NAME", |token| &token.name)
             .column("ROLE", |token| &token.role)
-            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
             .wide("BY", |token| optional(token.created_by.as_ref()))
             .render("no tokens")

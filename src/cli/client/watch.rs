@@ -7,10 +7,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_raft::time::Clock;
 use ampora_rest::client::Reply;
 use ampora_rest::endpoint::Request;
 use ampora_rest::events::{EventsQuery, STREAM_EVENTS};
+use ampora_time::{Clock, WallTime};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
@@ -131,8 +131,8 @@ async fn watch_loop<T: DeserializeOwned>(
     let mut last_error = None;
     let mut fetch_duration_ms = 0;
     loop {
-        let render = |response, now_ms| context.output.render(response, renderers, now_ms);
-        let text = render(&response, SystemClock.wall_ms())?;
+        let render = |response, now| context.output.render(response, renderers, now);
+        let text = render(&response, SystemClock.wall_time())?;
         if context.output.is_terminal {
             if last_shown.as_ref() != Some(&text) {
                 print(&format!("{CLEAR_SCREEN}{text}"))?;
@@ -142,7 +142,7 @@ async fn watch_loop<T: DeserializeOwned>(
             // In a pipe, print again only if something other than ages and volatile fields has changed.
             let json = blank_volatile(&response.json);
             let stable = T::deserialize(&json).ok().map(|body| Reply { status: response.status, body, json });
-            let stable_text = render(stable.as_ref().unwrap_or(&response), 0)?;
+            let stable_text = render(stable.as_ref().unwrap_or(&response), WallTime::ZERO)?;
             if last_shown.as_ref() != Some(&stable_text) {
                 print(&text)?;
                 last_shown = Some(stable_text);
@@ -151,9 +151,9 @@ async fn watch_loop<T: DeserializeOwned>(
         loop {
             tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR))).await;
             changed.notified().await;
-            let started_ms = SystemClock.boot_ms();
+            let started_at = SystemClock.boot_time();
             let result = fetch().await;
-            fetch_duration_ms = if result.is_ok() { SystemClock.boot_ms().saturating_sub(started_ms) } else { 0 };
+            fetch_duration_ms = if result.is_ok() { SystemClock.boot_time().ms_since(started_at) } else { 0 };
             match result {
                 Ok(fresh) => {
                     response = fresh;

@@ -10,6 +10,7 @@ use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{PAGE_MAX, PartialPage, Query};
+use ampora_time::WallTime;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -211,7 +212,7 @@ pub struct ForwardedReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentActivity {
     /// The wall time at which the node received the message. It is for display only.
-    pub seen_wall_ms: u64,
+    pub seen_at: WallTime,
     /// The time that has elapsed since the message was received.
     pub silent_ms: u64,
 }

@@ -15,9 +15,9 @@ use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::peers::PeerRejection;
 use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_raft::time::Clock;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_storage::history::query::{PartialPage, Query};
+use ampora_time::Clock;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -175,7 +175,7 @@ impl Peers {
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<NodeId> {
         let outages = &self.shared.context.outages;
-        outages.unreachable(SystemClock.boot_ms())
+        outages.unreachable(SystemClock.boot_time())
     }
 
     /// Announces this node's address. Returns the addresses that have been announced to `node`.

@@ -14,7 +14,7 @@ use ampora_base::entropy::Entropy;
 use ampora_base::net::limits::WriteTimeout;
 use ampora_base::telemetry::peers::PeerRejection;
 use ampora_raft::ids::NodeId;
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
@@ -112,7 +112,7 @@ struct QueuedCall {
 
 /// A call that waits for its answer.
 struct PendingCall {
-    sent_ms: u64,
+    sent_at: BootTime,
     time_limit: Duration,
     answer: oneshot::Sender<io::Result<Bytes>>,
     _slot: OwnedSemaphorePermit,
@@ -309,15 +309,15 @@ impl LinkConnection {
         answer: oneshot::Sender<io::Result<Bytes>>,
         slot: OwnedSemaphorePermit,
     ) {
-        let pending = PendingCall { sent_ms: SystemClock.boot_ms(), time_limit, answer, _slot: slot };
+        let pending = PendingCall { sent_at: SystemClock.boot_time(), time_limit, answer, _slot: slot };
         self.pending.lock().insert(number, pending);
     }
 
     /// Reads responses and passes them to their callers.
     async fn read_responses(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         let on_bytes = || {
-            let now_ms = SystemClock.boot_ms();
-            if self.received_ms.swap(now_ms, Ordering::Relaxed) == 0
+            let now = SystemClock.boot_time();
+            if self.received_ms.swap(now.as_ms(), Ordering::Relaxed) == 0
                 && let Some(watch) = &self.watch
             {
                 watch.record_answer(&self.endpoint.address);
@@ -356,10 +356,10 @@ impl LinkConnection {
     async fn detect_silence(&self, timed_out: &Notify) -> io::Result<()> {
         loop {
             timed_out.notified().await;
-            let now_ms = SystemClock.boot_ms();
-            let received_ms = self.received_ms.load(Ordering::Relaxed);
+            let now = SystemClock.boot_time();
+            let received_at = BootTime::from_ms(self.received_ms.load(Ordering::Relaxed));
             let is_silent = self.pending.lock().values().any(|pending| {
-                let silent_ms = now_ms.saturating_sub(pending.sent_ms.max(received_ms));
+                let silent_ms = now.ms_since(pending.sent_at.max(received_at));
                 Duration::from_millis(silent_ms) >= pending.time_limit.max(SILENCE_MIN)
             });
             if is_silent {

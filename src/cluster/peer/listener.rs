@@ -12,7 +12,7 @@ use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, Write
 use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::log_limiter::LogLimiter;
 use ampora_base::telemetry::peers::PeerRejection;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -189,7 +189,7 @@ async fn handshake(
             let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
             let (rejection, why) = classify_error(inner);
             rejection.count();
-            if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
+            if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
                 tracing::warn!(
                     peer.address = %peer,
                     %error,
@@ -301,7 +301,7 @@ async fn serve_region(
 /// Logs a connection that presented this node's own key. A node never calls itself, so the other process must be
 /// running on a copy of this data directory.
 fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
-    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
+    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
         tracing::warn!(
             peer.address = %peer,
             suppressed,
@@ -312,7 +312,7 @@ fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
 }
 
 fn log_removed(state: &PeerListenerState, peer: SocketAddr, notice: RemovalNotice) {
-    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
+    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
         tracing::info!(
             peer.address = %peer,
             peer.id = %notice.node,

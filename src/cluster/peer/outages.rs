@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::ids::NodeId;
-use ampora_raft::time::Clock;
+use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use super::address_book::AddressBook;
@@ -34,7 +34,7 @@ impl OutageWatch {
     /// Records a failed attempt to reach the node.
     pub(super) fn record_failure(&self, book: &AddressBook, why: &io::Error) {
         let node = self.node;
-        let Some(duration) = self.outages.record_failure(node, SystemClock.boot_ms()) else {
+        let Some(duration) = self.outages.record_failure(node, SystemClock.boot_time()) else {
             return;
         };
         let endpoint = book.get(node);
@@ -46,7 +46,7 @@ impl OutageWatch {
     /// Records a response from the node.
     pub(super) fn record_answer(&self, address: &str) {
         let node = self.node;
-        if let Some(duration) = self.outages.record_answer(node, SystemClock.boot_ms()) {
+        if let Some(duration) = self.outages.record_answer(node, SystemClock.boot_time()) {
             let seconds = duration.as_secs();
             tracing::info!(peer.id = node.0, "node {node} ({address}) answers again after {seconds} s");
         }
@@ -62,23 +62,23 @@ pub(super) struct Outages {
 /// One outage of a peer. Times are milliseconds since this machine booted.
 #[derive(Clone, Copy, Debug)]
 struct Outage {
-    since_ms: u64,
-    last_attempt_ms: u64,
+    since: BootTime,
+    last_attempt_at: BootTime,
     is_logged: bool,
 }
 
 impl Outages {
     /// Records a failed attempt. Returns the duration of the outage if it should be logged now, which happens at most
     /// once per outage.
-    fn record_failure(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
+    fn record_failure(&self, node: NodeId, now: BootTime) -> Option<Duration> {
         let mut nodes = self.nodes.lock();
-        let new_outage = Outage { since_ms: now_ms, last_attempt_ms: now_ms, is_logged: false };
+        let new_outage = Outage { since: now, last_attempt_at: now, is_logged: false };
         let outage = nodes.entry(node).or_insert(new_outage);
-        if elapsed(outage.last_attempt_ms, now_ms) > ATTEMPT_GAP_MAX {
+        if elapsed(outage.last_attempt_at, now) > ATTEMPT_GAP_MAX {
             *outage = new_outage;
         }
-        outage.last_attempt_ms = now_ms;
-        let duration = elapsed(outage.since_ms, now_ms);
+        outage.last_attempt_at = now;
+        let duration = elapsed(outage.since, now);
         if outage.is_logged || duration < LOG_THRESHOLD {
             return None;
         }
@@ -87,15 +87,15 @@ impl Outages {
     }
 
     /// Records a response. Returns the duration of the outage if its start was logged.
-    fn record_answer(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
+    fn record_answer(&self, node: NodeId, now: BootTime) -> Option<Duration> {
         let outage = self.nodes.lock().remove(&node)?;
-        outage.is_logged.then(|| elapsed(outage.since_ms, now_ms))
+        outage.is_logged.then(|| elapsed(outage.since, now))
     }
 
     /// Returns the nodes that are currently unreachable.
-    pub(super) fn unreachable(&self, now_ms: u64) -> BTreeSet<NodeId> {
+    pub(super) fn unreachable(&self, now: BootTime) -> BTreeSet<NodeId> {
         let nodes = self.nodes.lock();
-        let recent = nodes.iter().filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= ATTEMPT_GAP_MAX);
+        let recent = nodes.iter().filter(|(_, outage)| elapsed(outage.last_attempt_at, now) <= ATTEMPT_GAP_MAX);
         recent.map(|(node, _)| *node).collect()
     }
 
@@ -105,8 +105,8 @@ impl Outages {
     }
 }
 
-fn elapsed(from_ms: u64, now_ms: u64) -> Duration {
-    Duration::from_millis(now_ms.saturating_sub(from_ms))
+fn elapsed(from: BootTime, now: BootTime) -> Duration {
+    Duration::from_millis(now.ms_since(from))
 }
 
 #[cfg(test)]
@@ -119,31 +119,32 @@ mod tests {
     fn an_outage_is_logged_once_and_so_is_its_end() {
         let outages = Outages::default();
         // An attempt fails every 100 ms for one minute.
-        let logged_durations: Vec<_> =
-            (0..600).filter_map(|attempt| outages.record_failure(NODE, 1_000 + attempt * 100)).collect();
+        let logged_durations: Vec<_> = (0..600)
+            .filter_map(|attempt| outages.record_failure(NODE, BootTime::from_ms(1_000 + attempt * 100)))
+            .collect();
         assert_eq!(logged_durations, [LOG_THRESHOLD]);
-        assert_eq!(outages.unreachable(61_000), [NODE].into());
-        assert_eq!(outages.record_answer(NODE, 61_000), Some(Duration::from_secs(60)));
-        assert_eq!(outages.record_answer(NODE, 61_000), None);
-        assert!(outages.unreachable(61_000).is_empty());
+        assert_eq!(outages.unreachable(BootTime::from_ms(61_000)), [NODE].into());
+        assert_eq!(outages.record_answer(NODE, BootTime::from_ms(61_000)), Some(Duration::from_secs(60)));
+        assert_eq!(outages.record_answer(NODE, BootTime::from_ms(61_000)), None);
+        assert!(outages.unreachable(BootTime::from_ms(61_000)).is_empty());
     }
 
     #[test]
     fn a_short_outage_is_not_logged() {
         let outages = Outages::default();
-        assert_eq!(outages.record_failure(NODE, 0), None);
-        assert_eq!(outages.record_failure(NODE, 4_999), None);
-        assert_eq!(outages.record_answer(NODE, 5_001), None);
+        assert_eq!(outages.record_failure(NODE, BootTime::ZERO), None);
+        assert_eq!(outages.record_failure(NODE, BootTime::from_ms(4_999)), None);
+        assert_eq!(outages.record_answer(NODE, BootTime::from_ms(5_001)), None);
     }
 
     #[test]
     fn a_failure_after_a_long_gap_starts_a_new_outage() {
         let outages = Outages::default();
-        assert_eq!(outages.record_failure(NODE, 0), None);
-        assert!(outages.unreachable(15_001).is_empty());
-        assert_eq!(outages.record_failure(NODE, 3_600_000), None);
-        assert_eq!(outages.unreachable(3_600_000), [NODE].into());
+        assert_eq!(outages.record_failure(NODE, BootTime::ZERO), None);
+        assert!(outages.unreachable(BootTime::from_ms(15_001)).is_empty());
+        assert_eq!(outages.record_failure(NODE, BootTime::from_ms(3_600_000)), None);
+        assert_eq!(outages.unreachable(BootTime::from_ms(3_600_000)), [NODE].into());
         outages.retain(|_| false);
-        assert!(outages.unreachable(3_600_000).is_empty());
+        assert!(outages.unreachable(BootTime::from_ms(3_600_000)).is_empty());
     }
 }

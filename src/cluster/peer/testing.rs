@@ -9,6 +9,7 @@ use ampora_base::net;
 use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_time::WallTime;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -120,8 +121,9 @@ impl PeerHandler for FakeHandler {
 
     fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         self.record_caller(from);
-        let activities =
-            uids.iter().map(|uid| (!uid.is_nil()).then_some(AgentActivity { seen_wall_ms: 5, silent_ms: 6 }));
+        let activities = uids
+            .iter()
+            .map(|uid| (!uid.is_nil()).then_some(AgentActivity { seen_at: WallTime::from_ms(5), silent_ms: 6 }));
         std::future::ready(activities.collect()).boxed()
     }
 

@@ -1,12 +1,13 @@
 //! The resource usage that nodes report to each other.
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 /// The resource usage of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUsage {
     /// The node's wall time when it answered.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// The resources that the node could measure.
     pub readings: Vec<Reading>,
 }

@@ -3,6 +3,7 @@
 use ampora_proto::wire;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::Label;
+use ampora_time::WallTime;
 use proptest::prelude::*;
 use prost::Message;
 
@@ -10,13 +11,13 @@ use super::*;
 
 /// Returns the stored JSON of an event and of its document, and asserts the properties that all events share.
 fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
-    let pending = PendingEvent { at_ms: 7, agent: InstanceUid::from_u128(1), fence: Fence(3), event };
+    let pending = PendingEvent { at: WallTime::from_ms(7), agent: InstanceUid::from_u128(1), fence: Fence(3), event };
     let (event, document) = to_stored(&pending, &BTreeSet::new());
     // A document whose hash is already known is not returned again.
     let (second_event, second_document) = to_stored(&pending, &event.document.into_iter().collect());
     assert_eq!((&second_event, second_document), (&event, None));
     assert!(event.body.len() <= EVENT_BYTES_MAX, "{} bytes", event.body.len());
-    assert_eq!((event.at_ms, event.fence), (7, Fence(3)));
+    assert_eq!((event.at, event.fence), (WallTime::from_ms(7), Fence(3)));
     assert_eq!(event.kind, pending.event.kind());
     let document_hash = document.as_ref().map(|document| document.hash);
     assert_eq!(event.document, document_hash);

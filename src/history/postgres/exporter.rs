@@ -6,11 +6,11 @@ use std::time::Duration;
 use ampora_base::telemetry::history::{self as history_metrics, DropReason};
 use ampora_base::telemetry::names;
 use ampora_raft::consensus::Consensus;
-use ampora_raft::time::Clock;
 use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::sink::PostgresSink;
 use ampora_storage::postgres::{Error, lineage};
+use ampora_time::{BootTime, Clock};
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::Backoff;
@@ -73,9 +73,9 @@ pub async fn drive(context: ExportContext, stop: CancellationToken) {
 #[derive(Debug, Default)]
 struct PostgresChecks {
     /// Boot time of the last successful schema check.
-    schema_checked_ms: Option<u64>,
+    schema_checked_at: Option<BootTime>,
     /// Boot time of the last response of any kind.
-    last_response_ms: Option<u64>,
+    last_response_at: Option<BootTime>,
     /// The cluster's lineage (the ID of its history) and the number that Postgres assigned to it. The lineage changes
     /// when this node joins another cluster.
     lineage: Option<(u128, u64)>,
@@ -84,16 +84,16 @@ struct PostgresChecks {
 impl PostgresChecks {
     /// Runs the schema and health checks that are due. Returns the number that Postgres assigned to the lineage.
     async fn refresh(&mut self, context: &ExportContext) -> Result<u64, Error> {
-        let now_ms = context.clock.boot_ms();
-        let is_recent = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
-        if !is_recent(self.schema_checked_ms, SCHEMA_CHECK_INTERVAL_MS) {
+        let now = context.clock.boot_time();
+        let is_recent = |at: Option<BootTime>, ms| at.is_some_and(|at| now < at + ms);
+        if !is_recent(self.schema_checked_at, SCHEMA_CHECK_INTERVAL_MS) {
             prepare_schema(&context.postgres).await?;
-            self.schema_checked_ms = Some(now_ms);
-            self.last_response_ms = Some(now_ms);
+            self.schema_checked_at = Some(now);
+            self.last_response_at = Some(now);
             self.lineage = None;
-        } else if !is_recent(self.last_response_ms, HEALTH_CHECK_INTERVAL_MS) {
+        } else if !is_recent(self.last_response_at, HEALTH_CHECK_INTERVAL_MS) {
             context.postgres.servers.check().await?;
-            self.last_response_ms = Some(now_ms);
+            self.last_response_at = Some(now);
         }
         let lineage = context.consensus.view().fleet.meta().lineage;
         if let Some((cached_lineage, number)) = self.lineage
@@ -111,12 +111,12 @@ impl PostgresChecks {
 async fn export_loop(mut context: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut checks = PostgresChecks::default();
-    let mut latest_state_requested_ms = 0;
+    let mut latest_state_requested_at = BootTime::ZERO;
     let mut backoff = Backoff::default();
     loop {
-        let now_ms = context.clock.boot_ms();
-        if now_ms >= latest_state_requested_ms + LATEST_STATE_INTERVAL_MS {
-            latest_state_requested_ms = now_ms;
+        let now = context.clock.boot_time();
+        if now >= latest_state_requested_at + LATEST_STATE_INTERVAL_MS {
+            latest_state_requested_at = now;
             exporter.settle();
         }
         match export_flushed(&context, &mut exporter, &mut checks).await {
@@ -164,7 +164,7 @@ async fn export_flushed(
             DropReason::DatabaseRestored.count(lost_events);
         }
         if exported > 0 {
-            checks.last_response_ms = Some(context.clock.boot_ms());
+            checks.last_response_at = Some(context.clock.boot_time());
         }
         // Report success after each step, because a backlog can take long to drain.
         context.postgres.report_success(PostgresTask::Export);
@@ -178,9 +178,9 @@ async fn export_flushed(
 
 /// Sets the lag gauge to the age of the oldest unexported event.
 fn update_lag(context: &ExportContext) {
-    let now_ms = context.clock.wall_ms();
-    let oldest_ms = context.spool.oldest_at_ms().unwrap_or(now_ms);
-    let lag = Duration::from_millis(now_ms.saturating_sub(oldest_ms));
+    let now = context.clock.wall_time();
+    let oldest_at = context.spool.oldest_at().unwrap_or(now);
+    let lag = Duration::from_millis(now.ms_since(oldest_at));
     metrics::gauge!(names::HISTORY_LAG).set(lag.as_secs_f64());
 }
 

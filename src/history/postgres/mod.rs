@@ -160,8 +160,8 @@ async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
     }
     let mut connection = servers.primary().await?;
     // Use the database's clock, because a wrong local clock would create partitions for the wrong days.
-    let now_ms = postgres::partitions::now_ms(&mut connection).await?;
-    match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
+    let now = postgres::partitions::now(&mut connection).await?;
+    match postgres::partitions::ensure_ahead(&mut connection, now).await {
         Ok(_created) => handle.report_success(PostgresTask::Partitions),
         Err(error) if error.is_transient() => return Err(error),
         // Until the missing partitions are created, rows go to the nearest existing one.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ampora_base::clock::SystemClock;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::Transport;
+use ampora_time::WallTime;
 use bytes::Bytes;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
@@ -66,7 +67,7 @@ impl EventSink for MemorySink {
         self.capacity.is_some_and(|capacity| self.stored_counts.lock().0 > capacity)
     }
 
-    fn trim(&self, _wall_ms: u64) -> io::Result<TrimResult> {
+    fn trim(&self, _wall_time: WallTime) -> io::Result<TrimResult> {
         let mut stored_counts = self.stored_counts.lock();
         let excess = self.capacity.map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
         stored_counts.0 -= excess;
@@ -85,7 +86,7 @@ impl EventSink for MemorySink {
 
 fn pending(number: u64) -> PendingEvent {
     PendingEvent {
-        at_ms: number,
+        at: WallTime::from_ms(number),
         agent: InstanceUid::from_u128(1),
         fence: Fence(1),
         event: AgentEvent::Connected { transport: Transport::Http },
@@ -130,7 +131,7 @@ async fn events_are_written_in_order_and_share_flushes() {
     }
     drop(flush_guard);
     wait_for_flush(&mut flush_watch, 5_000).await;
-    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at_ms).collect();
+    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at.as_ms()).collect();
     assert_eq!(times, (1..=5_000).collect::<Vec<_>>());
     let flush_count = sink.flushes.lock().len();
     assert!(flush_count <= 6, "{flush_count} flushes");
@@ -155,7 +156,7 @@ async fn writer_recovers_after_a_full_disk() {
     wait_for_flush(&mut flush_watch, 2).await;
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.unwrap();
-    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at_ms).collect();
+    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at.as_ms()).collect();
     assert_eq!((times[0], *times.last().unwrap()), (1, 4));
 }
 
@@ -209,9 +210,9 @@ fn shared_document_is_appended_once() {
     let sink = Arc::new(MemorySink::default());
     let (mut writer, _flush_watch) = HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
     let body = ampora_proto::wire::EffectiveConfig::default().encode_to_vec().into();
-    writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| PendingEvent {
+    writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(number, hash)| PendingEvent {
         event: AgentEvent::EffectiveConfig { hash: BodyHash([hash; 32]), body: Bytes::clone(&body) },
-        ..pending(at_ms)
+        ..pending(number)
     }));
     let references: Vec<_> = sink.appended.lock().iter().map(|event| event.document).collect();
     let [one, two] = [1, 2].map(|byte| BodyHash([byte; 32]));

@@ -7,6 +7,7 @@ use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
 use ampora_rest::agents::AgentState;
 use ampora_rest::events::LiveKind;
+use ampora_time::WallTime;
 use serde::Serialize;
 
 use crate::index::{AgentIndex, IndexedAgent};
@@ -49,21 +50,21 @@ pub(super) enum Payload {
 
 impl LiveEvent {
     /// Creates an event whose object is visible to every role.
-    pub fn new(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Self {
-        let text = encode(kind, at_ms, object);
+    pub fn new(kind: LiveKind, at: WallTime, object: &impl Serialize) -> Self {
+        let text = encode(kind, at, object);
         Self::encoded(kind, [Arc::clone(&text), text], None)
     }
 
     /// Creates an event whose object depends on the role of the subscriber.
-    pub fn by_role<T: Serialize>(kind: LiveKind, at_ms: u64, object: impl Fn(Role) -> T) -> Self {
-        let encodings = [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
+    pub fn by_role<T: Serialize>(kind: LiveKind, at: WallTime, object: impl Fn(Role) -> T) -> Self {
+        let encodings = [Role::Operator, Role::Viewer].map(|role| encode(kind, at, &object(role)));
         Self::encoded(kind, encodings, None)
     }
 
     /// Creates the event for a changed delivery.
-    pub fn delivery(dispatch: DispatchId, at_ms: u64, object: &impl Serialize) -> Self {
+    pub fn delivery(dispatch: DispatchId, at: WallTime, object: &impl Serialize) -> Self {
         let kind = LiveKind::DeliveryChanged;
-        let text = encode(kind, at_ms, object);
+        let text = encode(kind, at, object);
         Self::encoded(kind, [Arc::clone(&text), text], Some(dispatch))
     }
 
@@ -118,12 +119,12 @@ impl AgentChange {
     }
 
     /// Returns the encoded event for a subscriber. `matches_filter` is whether the agent matches its filter.
-    pub(super) fn text(&self, at_ms: u64, role: Role, matches_filter: bool) -> &Arc<str> {
+    pub(super) fn text(&self, at: WallTime, role: Role, matches_filter: bool) -> &Arc<str> {
         let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
         self.encodings[usize::from(is_redacted)][usize::from(matches_filter)].get_or_init(|| {
             let mut row = agent_row(&self.agent, role, self.component.clone());
             row.matches = (!matches_filter).then_some(false);
-            encode(self.kind, at_ms, &row)
+            encode(self.kind, at, &row)
         })
     }
 }
@@ -150,9 +151,9 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
 
 /// Formats the `event` and `data` lines of a server-sent event. JSON has no raw line breaks, so an agent cannot inject
 /// a line.
-pub fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
+pub fn encode(kind: LiveKind, at: WallTime, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
-    let (kind, at) = (kind.as_str(), rfc3339(at_ms));
+    let (kind, at) = (kind.as_str(), rfc3339(at));
     format!("event: {kind}\ndata: {{\"at\":\"{at}\",\"kind\":\"{kind}\",\"object\":{object}}}\n").into()
 }

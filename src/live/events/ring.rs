@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ampora_base::telemetry::live::{self, ResyncReason};
+use ampora_time::{FleetTime, WallTime};
 
 use super::{EventId, LiveEvent};
 
@@ -18,7 +19,7 @@ pub struct EventBatch {
     /// The later state.
     pub id: EventId,
     /// The wall time at which the later state was observed.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// The changes, in the order in which they are sent.
     pub events: Vec<LiveEvent>,
     /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
@@ -30,14 +31,14 @@ pub struct EventBatch {
 
 impl EventBatch {
     /// Returns the log index and fleet time that a client must have reached in order to skip this batch.
-    fn skippable_from(&self) -> (u64, u64) {
-        (self.id.index, if self.has_unlogged_changes { self.id.time_ms } else { 0 })
+    fn skippable_from(&self) -> (u64, FleetTime) {
+        (self.id.index, if self.has_unlogged_changes { self.id.fleet_time } else { FleetTime::ZERO })
     }
 }
 
 /// Returns `true` if `id` has not reached the given log index, or has not reached the given fleet time.
-fn is_behind(id: EventId, (index, time_ms): (u64, u64)) -> bool {
-    id.index < index || id.time_ms < time_ms
+fn is_behind(id: EventId, (index, fleet_time): (u64, FleetTime)) -> bool {
+    id.index < index || id.fleet_time < fleet_time
 }
 
 /// A ring buffer of consecutively numbered batches.
@@ -50,7 +51,7 @@ pub struct Ring {
     /// The number of the oldest batch.
     oldest_number: u64,
     /// The earliest log index and fleet time from which a client can resume.
-    earliest_resumable: (u64, u64),
+    earliest_resumable: (u64, FleetTime),
     bytes: usize,
 }
 
@@ -65,7 +66,7 @@ impl Ring {
         *self = Self {
             head: Some(id),
             oldest_number: self.end() + 1,
-            earliest_resumable: (id.index, 0),
+            earliest_resumable: (id.index, FleetTime::ZERO),
             ..Self::default()
         };
     }
@@ -73,8 +74,9 @@ impl Ring {
     /// Appends a batch. Returns `true` if it has events.
     pub fn push(&mut self, mut batch: EventBatch) -> bool {
         // Changes without a log entry do not advance the index, so advance the time to keep the event ID unique.
-        let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged_changes);
-        batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
+        let earliest =
+            self.head.map_or(FleetTime::ZERO, |head| head.fleet_time) + u64::from(batch.has_unlogged_changes);
+        batch.id.fleet_time = batch.id.fleet_time.max(earliest);
         self.head = Some(batch.id);
         let has_events = !batch.events.is_empty();
         for run in batch.events.chunk_by(|a, b| a.kind == b.kind) {
@@ -92,13 +94,13 @@ impl Ring {
     ///
     /// Unless it expires, a batch is retained until the newer batches exceed `bytes_max`. Subscribers therefore have
     /// time to read even a batch that is larger than the limit.
-    pub fn trim(&mut self, wall_ms: u64, bytes_max: usize) -> Vec<Arc<EventBatch>> {
+    pub fn trim(&mut self, wall_time: WallTime, bytes_max: usize) -> Vec<Arc<EventBatch>> {
         let mut removed = Vec::new();
         while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
-            self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > RETENTION_MS
+            self.bytes - *bytes > bytes_max || wall_time.ms_since(batch.wall_time) > RETENTION_MS
         }) {
-            let (index, time_ms) = batch.skippable_from();
-            self.earliest_resumable = (index, time_ms.max(self.earliest_resumable.1));
+            let (index, fleet_time) = batch.skippable_from();
+            self.earliest_resumable = (index, fleet_time.max(self.earliest_resumable.1));
             self.bytes -= bytes;
             self.oldest_number += 1;
             removed.push(batch);

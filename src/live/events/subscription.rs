@@ -7,6 +7,7 @@ use ampora_base::telemetry::live::{self, ResyncReason};
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
 use ampora_rest::events::LiveKind;
+use ampora_time::WallTime;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -91,7 +92,7 @@ impl Subscription {
 
     /// Returns the next chunk of events, or `None` at the end of the ring. The chunk is empty if no event is ready to
     /// be sent.
-    pub fn read(&mut self, wall_ms: u64) -> Option<String> {
+    pub fn read(&mut self, wall_time: WallTime) -> Option<String> {
         let (batch, end, head) = {
             let ring = self.ring.borrow_and_update();
             (ring.get(self.batch_number).cloned(), ring.end(), ring.head()?)
@@ -106,7 +107,7 @@ impl Subscription {
         live::count_resync(reason);
         self.deferred_event = None;
         (self.batch_number, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
-        let text = encode(LiveKind::Resync, wall_ms, &json!({"reason": reason.as_str()}));
+        let text = encode(LiveKind::Resync, wall_time, &json!({"reason": reason.as_str()}));
         Some(format!("{text}id: {head}\n\n"))
     }
 
@@ -162,7 +163,7 @@ impl Subscription {
                     change.before.as_ref().is_some_and(|before| filter.matches(before))
                         || change.first_index.is_some_and(|index| index <= self.resumed_index)
                 };
-                (matches || may_have_matched()).then(|| change.text(batch.wall_ms, *role, matches))
+                (matches || may_have_matched()).then(|| change.text(batch.wall_time, *role, matches))
             }
         }
     }

@@ -7,6 +7,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
+use ampora_time::WallTime;
 
 use super::{AgentIndex, Trigrams};
 use crate::state::{StateContext, condition, config_condition};
@@ -34,7 +35,7 @@ pub struct IndexedAgent {
     pub assignment: Arc<Assignment>,
     pub(super) owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
-    pub(super) silent_since_ms: Option<u64>,
+    pub(super) silent_since: Option<WallTime>,
 }
 
 // With its reference counts, an entry fills an allocation of 160 bytes. The allocator's next size is 192.
@@ -97,7 +98,7 @@ impl IndexedAgent {
                 rollout: group.and_then(|group| index.rollouts.get(&group.name)).copied(),
             }),
             owner: context.session(fleet, record).map(|session| session.node),
-            silent_since_ms: fleet.silence(record).map(|silence| silence.since_ms),
+            silent_since: fleet.silence(record).map(|silence| silence.since),
         }
     }
 

@@ -17,6 +17,7 @@ use ampora_raft::fleet::{Fleet, changed_keys};
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group};
 use ampora_rest::agents::{Condition, ConfigCondition};
+use ampora_time::FleetTime;
 use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
@@ -41,7 +42,7 @@ pub struct AgentIndex {
     /// The last log entry in `fleet`.
     pub applied_index: u64,
     /// All deadlines up to this fleet time have taken effect.
-    pub(crate) checked_ms: u64,
+    pub(crate) checked_at: FleetTime,
     /// This node's ID while it is starting; see [`StateContext::starting_node`].
     starting_node: Option<NodeId>,
     agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
@@ -88,7 +89,7 @@ impl AgentIndex {
     }
 
     fn is_check_due(&self, context: StateContext) -> bool {
-        self.awaiting_reconnect > 0 && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_CHECK_INTERVAL_MS
+        self.awaiting_reconnect > 0 && context.fleet_time.abs_diff(self.checked_at) >= DEADLINE_CHECK_INTERVAL_MS
     }
 
     /// Returns a copy of this index, updated to the later state `fleet`.
@@ -101,7 +102,7 @@ impl AgentIndex {
         let group_changes = next.compare_groups(&self.fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.awaiting_reconnect == 0 {
-            next.checked_ms = context.fleet_ms;
+            next.checked_at = context.fleet_time;
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);

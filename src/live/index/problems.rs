@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
 use ampora_rest::agents::{Condition, ConfigCondition};
+use ampora_time::WallTime;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
@@ -43,7 +44,7 @@ pub struct SharedProblem {
     /// The redacted message of the agent that has had the problem longest.
     pub message: Option<Arc<str>>,
     /// The wall time at which the first of the agents got the problem.
-    pub since_ms: u64,
+    pub since: WallTime,
     /// The number of agents that have the problem.
     pub agents: usize,
     /// The names of the groups to which these agents belong: the first `GROUPS_MAX` in sorted order.
@@ -63,7 +64,7 @@ struct Cause {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Problems {
     /// The agents of each cause, ordered by the time at which their problem began.
-    agents_by_cause: Set<(Cause, u64, InstanceUid), LEAF_SIZE>,
+    agents_by_cause: Set<(Cause, WallTime, InstanceUid), LEAF_SIZE>,
     agent_counts: Map<Cause, usize, LEAF_SIZE>,
     /// The number of agents of each cause in each group.
     groups: Map<(Cause, Arc<str>), usize, LEAF_SIZE>,
@@ -74,7 +75,7 @@ pub(super) struct Problems {
 impl Problems {
     /// Adds an agent if `delta` is 1, and removes it if `delta` is -1.
     pub(super) fn update(&mut self, agent: &IndexedAgent, delta: isize) {
-        let Some((cause, since_ms)) = Cause::of(agent) else {
+        let Some((cause, since)) = Cause::of(agent) else {
             return;
         };
         let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
@@ -86,7 +87,7 @@ impl Problems {
         if let Some(group) = &agent.assignment.group {
             adjust_count(&mut self.groups, (cause.clone(), Arc::clone(group)), delta);
         }
-        let entry = (cause, since_ms, agent.uid);
+        let entry = (cause, since, agent.uid);
         if delta > 0 {
             self.agents_by_cause.insert_cow(entry);
         } else {
@@ -96,8 +97,8 @@ impl Problems {
 
     pub(super) fn ranked(&self, index: &AgentIndex) -> impl Iterator<Item = SharedProblem> {
         (&self.ranking).into_iter().filter_map(move |(Reverse((_, agents)), cause)| {
-            let mut agents_by_age = self.agents_by_cause.range((cause.clone(), 0, InstanceUid::nil())..);
-            let (_, since_ms, first) = agents_by_age.next()?;
+            let mut agents_by_age = self.agents_by_cause.range((cause.clone(), WallTime::ZERO, InstanceUid::nil())..);
+            let (_, since, first) = agents_by_age.next()?;
             let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
             let groups =
                 groups.map_while(|((group_cause, group), _)| (group_cause == cause).then(|| Arc::clone(group)));
@@ -105,7 +106,7 @@ impl Problems {
             Some(SharedProblem {
                 kind: cause.kind,
                 message: message.filter(|_| cause.kind.is_error()).cloned(),
-                since_ms: *since_ms,
+                since: *since,
                 agents: *agents,
                 groups: groups.take(GROUPS_MAX).collect(),
                 filter: cause.filter(),
@@ -126,19 +127,19 @@ pub(super) fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>
 
 impl Cause {
     /// Returns an agent's problem and the wall time at which it began, estimated from the agent's record.
-    fn of(agent: &IndexedAgent) -> Option<(Self, u64)> {
+    fn of(agent: &IndexedAgent) -> Option<(Self, WallTime)> {
         let record = &agent.record;
-        let (kind, since_ms) = match (agent.condition, agent.config) {
+        let (kind, since) = match (agent.condition, agent.config) {
             (Condition::Disconnected, _) => return None,
-            (_, ConfigCondition::Failed) => (ProblemKind::ConfigFailed, record.last_change_ms),
-            (Condition::Unhealthy, _) => (ProblemKind::Unhealthy, record.health.as_ref()?.since_ms),
-            (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since_ms?),
-            (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change_ms),
+            (_, ConfigCondition::Failed) => (ProblemKind::ConfigFailed, record.last_change),
+            (Condition::Unhealthy, _) => (ProblemKind::Unhealthy, record.health.as_ref()?.since),
+            (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since?),
+            (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change),
             (_, _) => return None,
         };
         let message = agent.error().filter(|_| kind.is_error());
         let pattern = message.map(|message| message_pattern(message).into());
-        Some((Self { kind, pattern }, since_ms))
+        Some((Self { kind, pattern }, since))
     }
 
     /// Returns a filter that matches the agents with this cause.

@@ -120,7 +120,7 @@ impl Order {
         bytes.push(0);
         match &self.by {
             SortBy::Uid => bytes.extend(agent.uid.as_bytes()),
-            SortBy::LastChange => bytes.extend(agent.record.last_change_ms.to_be_bytes()),
+            SortBy::LastChange => bytes.extend(agent.record.last_change.as_ms().to_be_bytes()),
             SortBy::Column(Column::Reserved(ReservedKey::State)) => bytes.push(agent.condition as u8),
             // `Config` is the status of the agent's configuration, such as `failed`.
             SortBy::Column(Column::Reserved(ReservedKey::Config)) => bytes.push(agent.config as u8),

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use ampora_proto::capabilities::agent as bits;
 use ampora_proto::wire::{self, RemoteConfigStatuses, ServerToAgentFlags};
+use ampora_time::WallTime;
 use uuid::Uuid;
 
 use self::collector::{Collector, Phase};
@@ -67,11 +68,11 @@ pub(super) struct Supervisor {
     sender: Sender,
     distribution: Arc<Distribution>,
     collector: Arc<Collector>,
-    /// The phase that was reported last, and its wall time in milliseconds.
-    health: (Phase, u64),
+    /// The phase that was reported last, and its wall time.
+    health: (Phase, WallTime),
     status: wire::RemoteConfigStatus,
-    /// The remaining steps, and the wall time of their cause in milliseconds.
-    schedule: (Schedule, u64),
+    /// The remaining steps, and the wall time of their cause.
+    schedule: (Schedule, WallTime),
 }
 
 impl Supervisor {
@@ -81,9 +82,9 @@ impl Supervisor {
             sender: Sender::new(plan, number, CAPABILITIES),
             collector: distribution.local_collector(),
             distribution,
-            health: (Phase::Stopped, 0),
+            health: (Phase::Stopped, WallTime::ZERO),
             status: wire::RemoteConfigStatus::default(),
-            schedule: (&[], 0),
+            schedule: (&[], WallTime::ZERO),
         }
     }
 
@@ -123,21 +124,21 @@ impl Supervisor {
     }
 
     fn health(&self) -> wire::ComponentHealth {
-        let (phase, wall_ms) = self.health;
+        let (phase, wall_time) = self.health;
         // Real times have nanoseconds, so no two agents report the same health.
         let nanos = self.sender.number as u64 % 1_000_000;
-        self.collector.health(phase, wall_ms.saturating_mul(1_000_000).saturating_add(nanos))
+        self.collector.health(phase, wall_time.as_ms().saturating_mul(1_000_000).saturating_add(nanos))
     }
 
     /// Begins to apply an offer, and returns the first report. If the offer is not YAML, the old collector keeps
     /// running.
-    fn apply(&mut self, offer: &wire::AgentRemoteConfig, wall_ms: u64) -> Vec<u8> {
+    fn apply(&mut self, offer: &wire::AgentRemoteConfig, wall_time: WallTime) -> Vec<u8> {
         let mut message = self.sender.next_message();
         let (status, error_message) = match self.distribution.collector(offer) {
             Ok(collector) => {
                 message.effective_config = Some(self.collector.effective_config(self.sender.uid));
                 self.collector = collector;
-                self.schedule = (CHANGE, wall_ms);
+                self.schedule = (CHANGE, wall_time);
                 (RemoteConfigStatuses::Applying, String::new())
             }
             Err(error) => (RemoteConfigStatuses::Failed, error.to_string()),
@@ -159,9 +160,9 @@ impl Agent for Supervisor {
         self.sender.uid
     }
 
-    fn first_message(&mut self, plan: &SimulationPlan, wall_ms: u64) -> Vec<u8> {
+    fn first_message(&mut self, plan: &SimulationPlan, wall_time: WallTime) -> Vec<u8> {
         if !self.sender.has_sent() {
-            self.schedule = (LAUNCH, wall_ms);
+            self.schedule = (LAUNCH, wall_time);
         } else if plan.resume {
             return encode_frame(&self.sender.next_message());
         }
@@ -172,7 +173,7 @@ impl Agent for Supervisor {
         encode_frame(&self.sender.next_message())
     }
 
-    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, wall_ms: u64) -> Reaction {
+    fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, wall_time: WallTime) -> Reaction {
         let mut reaction = Reaction::to(&message, &mut self.sender);
         if reaction.full_state_requested || message.flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {
             let report = if reaction.full_state_requested { self.full_state(plan) } else { self.sender.next_message() };
@@ -181,26 +182,26 @@ impl Agent for Supervisor {
         if let Some(offer) = message.remote_config
             && offer.config_hash != self.status.last_remote_config_hash
         {
-            reaction.responses.push(self.apply(&offer, wall_ms));
+            reaction.responses.push(self.apply(&offer, wall_time));
         }
         if reaction.restarted {
-            self.schedule = (if self.is_applying() { CHANGE } else { RESTART }, wall_ms);
+            self.schedule = (if self.is_applying() { CHANGE } else { RESTART }, wall_time);
         }
         reaction
     }
 
-    fn next_due_ms(&self) -> Option<u64> {
-        let (steps, cause_ms) = self.schedule;
-        steps.first().map(|(delay_ms, _)| cause_ms + delay_ms)
+    fn next_due(&self) -> Option<WallTime> {
+        let (steps, caused_at) = self.schedule;
+        steps.first().map(|(delay_ms, _)| caused_at + *delay_ms)
     }
 
-    fn due_message(&mut self, wall_ms: u64) -> Option<Vec<u8>> {
-        let due_ms = self.next_due_ms().filter(|due_ms| *due_ms <= wall_ms)?;
+    fn due_message(&mut self, wall_time: WallTime) -> Option<Vec<u8>> {
+        let due_at = self.next_due().filter(|due_at| *due_at <= wall_time)?;
         let (_, step) = self.schedule.0.split_off_first()?;
         let mut message = self.sender.next_message();
         match *step {
             Step::Health(phase) => {
-                self.health = (phase, due_ms);
+                self.health = (phase, due_at);
                 message.health = Some(self.health());
             }
             Step::EffectiveConfig => message.effective_config = Some(self.collector.effective_config(self.sender.uid)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ampora_time::WallTime;
 use bytes::Bytes;
 
 use super::*;
@@ -33,15 +34,15 @@ fn offer(body: &'static str) -> wire::ServerToAgent {
 
 /// Delivers a message. Returns the responses, followed by all messages that become due later.
 fn deliver(supervisor: &mut Supervisor, message: wire::ServerToAgent) -> Vec<wire::AgentToServer> {
-    let mut frames = supervisor.receive(&plan(), message, 1_000).responses;
-    frames.extend(std::iter::from_fn(|| supervisor.due_message(u64::MAX)));
+    let mut frames = supervisor.receive(&plan(), message, WallTime::from_ms(1_000)).responses;
+    frames.extend(std::iter::from_fn(|| supervisor.due_message(WallTime::MAX)));
     frames.iter().map(|frame| decode_frame(frame)).collect()
 }
 
 /// Starts a supervisor, and returns it with the messages of its start.
 fn start(number: usize) -> (Supervisor, Vec<wire::AgentToServer>) {
     let mut supervisor = Supervisor::new(&plan(), number, Arc::new(Distribution::new().unwrap()));
-    let mut messages = vec![decode_frame(&supervisor.first_message(&plan(), 1_000))];
+    let mut messages = vec![decode_frame(&supervisor.first_message(&plan(), WallTime::from_ms(1_000)))];
     messages.extend(deliver(&mut supervisor, flags(ASK_FOR_COMPONENTS)));
     (supervisor, messages)
 }
@@ -134,9 +135,9 @@ fn the_effective_configuration_follows_the_offer_and_differs_only_in_the_uid() {
 #[test]
 fn applied_is_reported_five_seconds_after_the_offer() {
     let (mut supervisor, _) = start(0);
-    supervisor.receive(&plan(), offer(OFFERED), 10_000);
-    assert_eq!(std::iter::from_fn(|| supervisor.due_message(14_999)).count(), 5);
-    assert_eq!(supervisor.next_due_ms(), Some(15_000));
+    supervisor.receive(&plan(), offer(OFFERED), WallTime::from_ms(10_000));
+    assert_eq!(std::iter::from_fn(|| supervisor.due_message(WallTime::from_ms(14_999))).count(), 5);
+    assert_eq!(supervisor.next_due(), Some(WallTime::from_ms(15_000)));
 }
 
 #[test]

@@ -23,6 +23,7 @@ use std::io;
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::NodeId;
 use ampora_raft::rows::RowKey;
+use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
 pub use export::{BodyRemoved, export};
 pub use read::Reader;
@@ -74,9 +75,9 @@ pub struct Header {
     /// The index of the last applied log entry.
     pub applied_index: u64,
     /// The fleet time (the replicated monotonic clock) at that entry.
-    pub fleet_time_ms: u64,
+    pub fleet_time: FleetTime,
     /// The wall time at which the copy was made, for display.
-    pub created_ms: u64,
+    pub created_at: WallTime,
     /// The node that made the copy.
     pub node: NodeId,
     /// The version of the program that wrote the backup.
@@ -87,14 +88,14 @@ pub struct Header {
 
 impl Header {
     /// Describes a backup that `node` makes of the fleet at `applied_index`.
-    pub fn new(id: String, fleet: &Fleet, applied_index: u64, node: NodeId, wall_ms: u64) -> Self {
+    pub fn new(id: String, fleet: &Fleet, applied_index: u64, node: NodeId, wall_time: WallTime) -> Self {
         let meta = fleet.meta();
         Self {
             id,
             lineage: meta.lineage,
             applied_index,
-            fleet_time_ms: meta.time_ms,
-            created_ms: wall_ms,
+            fleet_time: meta.fleet_time,
+            created_at: wall_time,
             node,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level: meta.feature_level,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AuditHead, FleetMeta};
 use ampora_raft::rows::Row;
+use ampora_time::{FleetTime, WallTime};
 use proptest::prelude::*;
 
 use super::*;
@@ -15,8 +16,8 @@ fn header() -> Header {
         id: "5eb1".to_owned(),
         lineage: 7,
         applied_index: 300,
-        fleet_time_ms: 5,
-        created_ms: 1_700_000_000_000,
+        fleet_time: FleetTime::from_ms(5),
+        created_at: WallTime::from_ms(1_700_000_000_000),
         node: NodeId(1),
         version: "1.2.3".to_owned(),
         feature_level: FEATURE_LEVEL,
@@ -46,8 +47,8 @@ fn row() -> impl Strategy<Value = (RowKey, Row)> {
         let key = RowKey::BodyPart(ConfigHash([hash; 32]), part);
         (key, Row::BodyPart(Arc::new(vec![hash; bytes].into())))
     });
-    let meta = any::<u64>().prop_map(|time_ms| {
-        let meta = FleetMeta { time_ms, ..FleetMeta::default() };
+    let meta = any::<u64>().prop_map(FleetTime::from_ms).prop_map(|fleet_time| {
+        let meta = FleetMeta { fleet_time, ..FleetMeta::default() };
         (RowKey::Meta, Row::Meta(Arc::new(meta)))
     });
     let head = any::<u64>().prop_map(|last| {

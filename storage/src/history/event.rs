@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of an event's JSON body. A larger event is stored without its largest part, and is marked accordingly.
@@ -75,8 +76,8 @@ impl EventKind {
 /// An event of an agent. It holds no secrets, because bodies are redacted before they are recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Wall time of the node, in milliseconds since 1970.
-    pub at_ms: u64,
+    /// The time of the event, by the clock of the node that recorded it.
+    pub at: WallTime,
     /// The agent.
     pub agent: InstanceUid,
     /// The fence of the session in which the event happened.

@@ -3,6 +3,7 @@
 //! Nodes send these types to each other, so existing fields must not change.
 
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::event::{EventKind, StreamId};
@@ -16,8 +17,8 @@ pub const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The position of an item in a history. Items are sorted by time, newest first, then by stream and number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// Wall time in milliseconds since 1970.
-    pub at_ms: u64,
+    /// The time of the event.
+    pub at: WallTime,
     /// The stream of the event.
     pub stream: StreamId,
     /// The number of the event in its stream.
@@ -30,9 +31,9 @@ pub struct Query {
     /// The agent.
     pub agent: InstanceUid,
     /// Earliest wall time, inclusive.
-    pub since_ms: Option<u64>,
+    pub since: Option<WallTime>,
     /// Latest wall time, exclusive.
-    pub until_ms: Option<u64>,
+    pub until: Option<WallTime>,
     /// The requested kinds. Empty means all kinds.
     pub kinds: Vec<EventKind>,
     /// Selects only items older than this position. To get the next page, pass [`PartialPage::next`].
@@ -44,9 +45,9 @@ pub struct Query {
 impl Query {
     /// Returns whether `item` matches the query. The item is assumed to belong to the query's agent.
     pub fn matches(&self, item: &Item) -> bool {
-        let at_ms = item.position.at_ms;
-        self.since_ms.is_none_or(|since| at_ms >= since)
-            && self.until_ms.is_none_or(|until| at_ms < until)
+        let at = item.position.at;
+        self.since.is_none_or(|since| at >= since)
+            && self.until.is_none_or(|until| at < until)
             && self.below.is_none_or(|below| item.position < below)
             && (self.kinds.is_empty() || self.kinds.contains(&item.kind))
     }
@@ -136,7 +137,7 @@ mod tests {
 
     fn item((at_ms, stream, seq): (u64, u128, u64), bytes: usize) -> Item {
         Item {
-            position: Position { at_ms, stream: StreamId(stream), seq },
+            position: Position { at: WallTime::from_ms(at_ms), stream: StreamId(stream), seq },
             node: NodeId(1),
             fence: Fence(1),
             kind: EventKind::Health,

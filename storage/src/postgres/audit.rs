@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ampora_raft::records::AuditRecord;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::{DeadlineTime, WallTime};
 use serde_json::Value;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -83,7 +83,7 @@ ON CONFLICT (hash) DO NOTHING";
             {
                 column.push(bigint(number)?);
             }
-            columns.at.push(days::to_system_time(record.at_ms));
+            columns.at.push(days::to_system_time(record.at));
             let texts = [&record.actor, &record.from, &record.request_id, &record.action, &record.target];
             for (column, text) in columns.texts.iter_mut().zip(texts) {
                 column.push(encoding.text(text).into_owned());
@@ -115,7 +115,7 @@ ON CONFLICT (hash) DO NOTHING";
 }
 
 /// The position of a record among those of all lineages: time, lineage and number. Records are sorted newest first.
-pub type AuditPosition = (u64, u128, u64);
+pub type AuditPosition = (WallTime, u128, u64);
 
 /// A query for a page of the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -127,9 +127,9 @@ pub struct AuditQuery {
     /// Only records with exactly this target.
     pub target: Option<String>,
     /// Earliest wall time, inclusive.
-    pub since_ms: Option<u64>,
+    pub since: Option<WallTime>,
     /// Latest wall time, exclusive.
-    pub until_ms: Option<u64>,
+    pub until: Option<WallTime>,
     /// Only records older than this position. To get the next page, pass the position of the last record returned.
     pub below: Option<AuditPosition>,
     /// Maximum number of records in the page, up to [`PAGE_MAX`].
@@ -150,10 +150,10 @@ ORDER BY at DESC, lineage DESC, seq DESC LIMIT $9";
 /// # Errors
 /// Fails if the query fails.
 pub async fn audit(connection: &mut PooledConnection, query: &AuditQuery) -> Result<Vec<(u128, AuditRecord)>, Error> {
-    let (at_ms, lineage, seq) = query.below.unwrap_or((u64::MAX, u128::MAX, u64::MAX));
-    let since = days::to_system_time(query.since_ms.unwrap_or_default());
-    let until = days::to_system_time(query.until_ms.unwrap_or(u64::MAX));
-    let (at, lineage) = (days::to_system_time(at_ms), uuid::Uuid::from_u128(lineage));
+    let (at, lineage, seq) = query.below.unwrap_or((WallTime::MAX, u128::MAX, u64::MAX));
+    let since = days::to_system_time(query.since.unwrap_or_default());
+    let until = days::to_system_time(query.until.unwrap_or(WallTime::MAX));
+    let (at, lineage) = (days::to_system_time(at), uuid::Uuid::from_u128(lineage));
     let seq = bigint(seq).unwrap_or(i64::MAX);
     let limit = i64::from(query.limit).min(PAGE_MAX as i64);
     let parameters: [Parameter<'_>; 9] = [
@@ -204,7 +204,7 @@ fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
         seq: number(1)?,
         index: number(2)?,
         deadline_time: DeadlineTime::from_ms(number(3)?),
-        at_ms: days::to_millis(get(row, 4)?),
+        at: days::to_wall_time(get(row, 4)?),
         actor: text(5)?,
         from: text(6)?,
         request_id: text(7)?,

@@ -1,9 +1,11 @@
-//! Converts between milliseconds since 1970 and the calendar days and timestamps that the tables use.
+//! Converts between wall times and the calendar days and timestamps that the tables use.
 //!
 //! All of them are in UTC, regardless of the time zone of the server, the database or the session.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ampora_time::WallTime;
 
 use crate::timestamp::to_utc;
 
@@ -11,7 +13,7 @@ use crate::timestamp::to_utc;
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The last millisecond that is stored: the end of the year 9999.
-const TIMESTAMP_MS_MAX: u64 = 253_402_300_799_999;
+const TIMESTAMP_MAX: WallTime = WallTime::from_ms(253_402_300_799_999);
 
 /// A day, counted from 1970-01-01.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,13 +21,13 @@ pub struct Day(pub u64);
 
 impl Day {
     /// Returns the day of a time.
-    pub fn of(at_ms: u64) -> Self {
-        Self(at_ms / DAY_MS)
+    pub fn of(at: WallTime) -> Self {
+        Self(at.as_ms() / DAY_MS)
     }
 
     /// Returns the first millisecond of the day.
-    pub fn start_ms(self) -> u64 {
-        self.0.saturating_mul(DAY_MS)
+    pub fn start(self) -> WallTime {
+        WallTime::from_ms(self.0.saturating_mul(DAY_MS))
     }
 
     /// Returns the day that is `days` later.
@@ -42,27 +44,27 @@ impl Day {
 
     /// Returns the name of the day's partition of `agent_status_history`.
     pub fn partition_name(self) -> String {
-        format!("agent_status_history_{}", to_utc(self.start_ms()).strftime("%Y%m%d"))
+        format!("agent_status_history_{}", to_utc(self.start()).strftime("%Y%m%d"))
     }
 }
 
 /// Formats the day as `2026-11-26`.
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to_utc(self.start_ms()).date().fmt(f)
+        to_utc(self.start()).date().fmt(f)
     }
 }
 
-/// Converts milliseconds since 1970 to a query parameter. Times after the year 9999 are clamped, because Postgres
+/// Converts a wall time to a query parameter. Times after the year 9999 are clamped, because Postgres
 /// timestamps end in the year 294276.
-pub(super) fn to_system_time(at_ms: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(at_ms.min(TIMESTAMP_MS_MAX))
+pub(super) fn to_system_time(at: WallTime) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(at.min(TIMESTAMP_MAX).as_ms())
 }
 
-/// Converts a timestamp from a row to milliseconds since 1970. Times before 1970 become 0.
-pub(super) fn to_millis(at: SystemTime) -> u64 {
+/// Converts a timestamp from a row to a wall time. Times before 1970 are clamped to its start.
+pub(super) fn to_wall_time(at: SystemTime) -> WallTime {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(since.as_millis()).map_or(WallTime::MAX, WallTime::from_ms)
 }
 
 #[cfg(test)]
@@ -71,24 +73,25 @@ mod tests {
 
     #[test]
     fn days_are_formatted_by_the_calendar() {
-        for (at_ms, day, name) in [
+        for (ms, day, name) in [
             (0, "1970-01-01", "agent_status_history_19700101"),
             (951_782_400_000, "2000-02-29", "agent_status_history_20000229"),
             (1_764_201_599_999, "2025-11-26", "agent_status_history_20251126"),
             (4_107_542_400_000, "2100-03-01", "agent_status_history_21000301"),
         ] {
-            assert_eq!(Day::of(at_ms).to_string(), day);
-            assert_eq!(Day::of(at_ms).partition_name(), name);
+            let at = WallTime::from_ms(ms);
+            assert_eq!(Day::of(at).to_string(), day);
+            assert_eq!(Day::of(at).partition_name(), name);
         }
-        assert_eq!(Day(u64::MAX).start_ms(), u64::MAX);
+        assert_eq!(Day(u64::MAX).start(), WallTime::MAX);
     }
 
     #[test]
     fn times_are_converted_back_unchanged() {
-        for at_ms in [0, 1, 1_764_201_599_999, TIMESTAMP_MS_MAX] {
-            assert_eq!(to_millis(to_system_time(at_ms)), at_ms);
+        for at in [0, 1, 1_764_201_599_999, TIMESTAMP_MAX.as_ms()].map(WallTime::from_ms) {
+            assert_eq!(to_wall_time(to_system_time(at)), at);
         }
-        assert_eq!(to_millis(to_system_time(u64::MAX)), TIMESTAMP_MS_MAX);
-        assert_eq!(to_millis(UNIX_EPOCH - Duration::from_secs(1)), 0);
+        assert_eq!(to_wall_time(to_system_time(WallTime::MAX)), TIMESTAMP_MAX);
+        assert_eq!(to_wall_time(UNIX_EPOCH - Duration::from_secs(1)), WallTime::ZERO);
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::ids::BodyHash;
+use ampora_time::WallTime;
 use tokio_postgres::types::Type;
 
 use super::days;
@@ -38,17 +39,17 @@ pub(super) async fn put(
     events: &[SpooledEvent],
     documents: &[Document],
 ) -> Result<(), Error> {
-    let mut last_referenced = BTreeMap::<BodyHash, u64>::new();
+    let mut last_referenced = BTreeMap::<BodyHash, WallTime>::new();
     for event in events.iter().map(|spooled| &spooled.event) {
         if let Some(hash) = event.document {
             let at = last_referenced.entry(hash).or_default();
-            *at = event.at_ms.max(*at);
+            *at = event.at.max(*at);
         }
     }
-    let newest_ms = events.iter().map(|spooled| spooled.event.at_ms).max();
+    let newest_at = events.iter().map(|spooled| spooled.event.at).max();
     for document in documents {
         let entry = last_referenced.entry(document.hash);
-        entry.or_insert(newest_ms.unwrap_or_default());
+        entry.or_insert(newest_at.unwrap_or_default());
     }
     if last_referenced.is_empty() {
         return Ok(());
@@ -74,7 +75,7 @@ pub(super) async fn put(
 async fn insert_all(
     connection: &mut PooledConnection,
     documents: &[&Document],
-    last_referenced: &BTreeMap<BodyHash, u64>,
+    last_referenced: &BTreeMap<BodyHash, WallTime>,
 ) -> Result<(), Error> {
     let rows = documents.iter().map(|document| (*document, storable(&document.body)));
     let rows: Vec<_> = rows.collect();
@@ -97,7 +98,7 @@ async fn insert_all(
 async fn insert(
     connection: &mut PooledConnection,
     rows: &[(&Document, std::borrow::Cow<'_, str>)],
-    last_referenced: &BTreeMap<BodyHash, u64>,
+    last_referenced: &BTreeMap<BodyHash, WallTime>,
 ) -> Result<(), Error> {
     if rows.is_empty() {
         return Ok(());
@@ -108,8 +109,8 @@ async fn insert(
     for (document, body) in rows {
         hashes.push(&document.hash.0);
         bodies.push(Jsonb(body));
-        let at_ms = last_referenced.get(&document.hash).copied().unwrap_or_default();
-        times.push(days::to_system_time(at_ms));
+        let at = last_referenced.get(&document.hash).copied().unwrap_or_default();
+        times.push(days::to_system_time(at));
     }
     let parameters: [Parameter<'_>; 3] =
         [(&hashes, Type::BYTEA_ARRAY), (&bodies, Type::JSONB_ARRAY), (&times, Type::TIMESTAMPTZ_ARRAY)];

@@ -6,6 +6,7 @@
 use std::time::SystemTime;
 
 use ampora_raft::ids::{ConfigHash, DispatchId, Fence, InstanceUid, NodeId};
+use ampora_time::WallTime;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -31,11 +32,11 @@ pub struct FinishedDelivery {
     /// The reason of a failure.
     pub error: Option<String>,
     /// When it was queued.
-    pub queued_ms: u64,
+    pub queued_at: WallTime,
     /// When it was sent.
-    pub sent_ms: Option<u64>,
+    pub sent_at: Option<WallTime>,
     /// When it finished.
-    pub finished_ms: u64,
+    pub finished_at: WallTime,
     /// The node that sent the delivery, and the fence of its session.
     pub sent_by: Option<(NodeId, Fence)>,
     /// The configuration that was sent.
@@ -92,15 +93,15 @@ ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
         for (lineage, delivery) in rows {
             columns.dispatches.push(bigint(delivery.dispatch.0)?);
             columns.agents.push(delivery.agent);
-            columns.queued.push(days::to_system_time(delivery.queued_ms));
+            columns.queued.push(days::to_system_time(delivery.queued_at));
             columns.lineages.push(uuid::Uuid::from_u128(*lineage));
             let texts = [&delivery.action, &delivery.created_by, &delivery.state];
             for (column, text) in columns.texts.iter_mut().zip(texts) {
                 column.push(encoding.text(text).into_owned());
             }
             columns.errors.push(delivery.error.as_ref().map(|text| encoding.text(text).into_owned()));
-            columns.sent.push(delivery.sent_ms.map(days::to_system_time));
-            columns.finished.push(days::to_system_time(delivery.finished_ms));
+            columns.sent.push(delivery.sent_at.map(days::to_system_time));
+            columns.finished.push(days::to_system_time(delivery.finished_at));
             columns.nodes.push(delivery.sent_by.map(|(node, _)| node.0.cast_signed()));
             let fence = delivery.sent_by.map(|(_, fence)| bigint(fence.0));
             columns.fences.push(fence.transpose()?);
@@ -136,7 +137,7 @@ FROM dispatch_envelopes
 WHERE instance_uid = $1 AND finished_at <= $2 AND (finished_at, dispatch_id) < ($2, $3)
 ORDER BY finished_at DESC, dispatch_id DESC LIMIT $4";
 
-/// Returns finished deliveries to one agent, newest first. To get the next page, pass the `finished_ms` and
+/// Returns finished deliveries to one agent, newest first. To get the next page, pass the `finished_at` and
 /// `dispatch` of the previous page's last item as `below`.
 ///
 /// # Errors
@@ -144,11 +145,11 @@ ORDER BY finished_at DESC, dispatch_id DESC LIMIT $4";
 pub async fn read_deliveries(
     connection: &mut PooledConnection,
     agent: InstanceUid,
-    below: Option<(u64, DispatchId)>,
+    below: Option<(WallTime, DispatchId)>,
     limit: u16,
 ) -> Result<Vec<FinishedDelivery>, Error> {
-    let (finished_ms, dispatch) = below.unwrap_or((u64::MAX, DispatchId(u64::MAX)));
-    let finished = days::to_system_time(finished_ms);
+    let (finished_at, dispatch) = below.unwrap_or((WallTime::MAX, DispatchId(u64::MAX)));
+    let finished = days::to_system_time(finished_at);
     let dispatch = bigint(dispatch.0).unwrap_or(i64::MAX);
     let limit = i64::from(limit).min(PAGE_MAX as i64);
     let parameters: [Parameter<'_>; 4] =
@@ -172,9 +173,9 @@ fn delivery_from_row(row: &Row) -> Result<FinishedDelivery, Error> {
         created_by: get(row, 3)?,
         state: get(row, 4)?,
         error: get(row, 5)?,
-        queued_ms: days::to_millis(get(row, 6)?),
-        sent_ms: get::<Option<_>>(row, 7)?.map(days::to_millis),
-        finished_ms: days::to_millis(get(row, 8)?),
+        queued_at: days::to_wall_time(get(row, 6)?),
+        sent_at: get::<Option<_>>(row, 7)?.map(days::to_wall_time),
+        finished_at: days::to_wall_time(get(row, 8)?),
         sent_by: node.zip(fence).map(|(node, fence)| to_owner(node, fence)),
         config_hash: hash.map(ConfigHash),
     })

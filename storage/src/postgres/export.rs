@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use ampora_raft::ids::InstanceUid;
+use ampora_time::WallTime;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::data_errors::bigint;
@@ -121,13 +122,13 @@ async fn try_write(
 /// Only days from the start of the retention period to `AHEAD_DAYS` after today count. The database server's clock
 /// defines today.
 fn missing_days(existing_partitions: &Partitions, events: &[SpooledEvent], kept_days: u64) -> BTreeSet<Day> {
-    let today = Day::of(existing_partitions.now_ms);
+    let today = Day::of(existing_partitions.now);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
-    let times = events.iter().map(|spooled| spooled.event.at_ms);
+    let times = events.iter().map(|spooled| spooled.event.at);
     // if there is no partition at all, create one for today, which also takes events of other days
-    let now_ms = existing_partitions.is_empty().then_some(existing_partitions.now_ms);
+    let now = existing_partitions.is_empty().then_some(existing_partitions.now);
     times
-        .chain(now_ms)
+        .chain(now)
         .filter(|at| !existing_partitions.accepts_time(*at))
         .map(Day::of)
         .filter(|day| (oldest..=newest).contains(day))
@@ -148,10 +149,10 @@ struct ExportRow<'a> {
 }
 
 impl<'a> ExportRow<'a> {
-    fn of(stream: Stream, spooled: &'a SpooledEvent, row_time_ms: u64, body: Cow<'a, str>) -> Result<Self, Error> {
+    fn of(stream: Stream, spooled: &'a SpooledEvent, row_time: WallTime, body: Cow<'a, str>) -> Result<Self, Error> {
         let event = &spooled.event;
         Ok(Self {
-            at: days::to_system_time(row_time_ms),
+            at: days::to_system_time(row_time),
             stream: uuid::Uuid::from_u128(stream.id.0),
             seq: bigint(spooled.seq)?,
             node: stream.node.0.cast_signed(),
@@ -189,9 +190,9 @@ async fn copy(
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first_new);
     for (index, spooled) in batch.events.iter().enumerate().skip(first_new) {
-        let row_time_ms = existing_partitions.clamp_time(spooled.event.at_ms).ok_or(Error::NoPartition)?;
-        let body = bodies.body(index, row_time_ms);
-        rows.push(ExportRow::of(batch.stream, spooled, row_time_ms, body)?);
+        let row_time = existing_partitions.clamp_time(spooled.event.at).ok_or(Error::NoPartition)?;
+        let body = bodies.body(index, row_time);
+        rows.push(ExportRow::of(batch.stream, spooled, row_time, body)?);
     }
     tx.copy("events", COPY, &TYPES, &rows).await?;
     Ok(())

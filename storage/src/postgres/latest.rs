@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_time::WallTime;
 use tokio_postgres::types::Type;
 
 use super::jsonb::Jsonb;
@@ -43,10 +44,10 @@ ON CONFLICT (instance_uid) DO UPDATE SET (at, node_id, kind, state, document) = 
          ) AS compared)";
 
 /// The sort key of an agent's events within a batch: fence, time and sequence number.
-type EventRank = (Fence, u64, u64);
+type EventRank = (Fence, WallTime, u64);
 
 fn rank(spooled: &SpooledEvent) -> EventRank {
-    (spooled.event.fence, spooled.event.at_ms, spooled.seq)
+    (spooled.event.fence, spooled.event.at, spooled.seq)
 }
 
 /// Writes the newest event of each agent and kind in `batch`. Returns the new cursor.
@@ -129,7 +130,7 @@ impl<'a> Rows<'a> {
             let configuration = kinds.get(&EventKind::EffectiveConfig);
             let document = configuration.and_then(|index| events[*index].event.document.as_ref());
             rows.agents.push(*agent);
-            rows.at.push(days::to_system_time(newest.at_ms));
+            rows.at.push(days::to_system_time(newest.at));
             rows.nodes.push(node.0.cast_signed());
             rows.kinds.push(newest.kind.as_str());
             rows.states.push(Jsonb(state_json(batch, bodies, lineage, kinds)));
@@ -161,14 +162,14 @@ fn state_json(batch: &Batch<'_>, bodies: &BatchBodies<'_>, lineage: u64, kinds: 
             state,
             "{comma}\"{}\":{{\"at\":\"{}\",\"node\":{},\"order\":[{},{},{},{},\"{}\"],\"body\":{}}}",
             kind.as_str(),
-            rfc3339(event.at_ms),
+            rfc3339(event.at),
             stream.node.0.cast_signed(),
             lineage,
             event.fence.0,
-            event.at_ms,
+            event.at.as_ms(),
             spooled.seq,
             stream.id,
-            bodies.body(*index, event.at_ms),
+            bodies.body(*index, event.at),
         );
     }
     state.push('}');

@@ -5,6 +5,7 @@
 
 use std::time::SystemTime;
 
+use ampora_time::WallTime;
 use tokio_postgres::types::Type;
 
 use super::days::{self, Day};
@@ -42,15 +43,15 @@ const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '500ms'";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PartitionRange {
     pub(super) name: String,
-    pub(super) from_ms: u64,
-    pub(super) to_ms: u64,
+    pub(super) from: WallTime,
+    pub(super) to: WallTime,
 }
 
 impl PartitionRange {
     /// Returns the day of the partition if it was created by [`ensure`].
     pub(super) fn day(&self) -> Option<Day> {
-        let day = Day::of(self.from_ms);
-        let is_one_day = self.from_ms == day.start_ms() && self.to_ms == day.after(1).start_ms();
+        let day = Day::of(self.from);
+        let is_one_day = self.from == day.start() && self.to == day.after(1).start();
         (is_one_day && self.name == day.partition_name()).then_some(day)
     }
 }
@@ -62,7 +63,7 @@ pub(super) struct Partitions {
     /// Whether there is a `DEFAULT` partition, which accepts the rows that no other partition does.
     has_default: bool,
     /// The database server's time, which determines the days for which partitions may be created.
-    pub(super) now_ms: u64,
+    pub(super) now: WallTime,
 }
 
 impl Partitions {
@@ -71,19 +72,19 @@ impl Partitions {
     pub(super) async fn read(tx: &Transaction<'_>) -> Result<Self, Error> {
         let mut partitions = Self::default();
         for row in tx.query("partitions", SELECT_BOUNDS, &[]).await? {
-            partitions.now_ms = days::to_millis(get(&row, 0)?);
+            partitions.now = days::to_wall_time(get(&row, 0)?);
             let Some(name) = get(&row, 1)? else {
                 continue;
             };
-            let bound = |column| get::<Option<SystemTime>>(&row, column).map(|at| at.map(days::to_millis));
+            let bound = |column| get::<Option<SystemTime>>(&row, column).map(|at| at.map(days::to_wall_time));
             if get::<Option<bool>>(&row, 2)? == Some(true) {
                 partitions.has_default = true;
                 continue;
             }
             partitions.ranges.push(PartitionRange {
                 name,
-                from_ms: bound(3)?.unwrap_or(0),
-                to_ms: bound(4)?.unwrap_or(u64::MAX),
+                from: bound(3)?.unwrap_or(WallTime::ZERO),
+                to: bound(4)?.unwrap_or(WallTime::MAX),
             });
         }
         Ok(partitions)
@@ -99,21 +100,21 @@ impl Partitions {
     }
 
     /// Returns whether a partition accepts rows with this time.
-    pub(super) fn accepts_time(&self, at_ms: u64) -> bool {
-        self.has_default || self.clamp_time(at_ms) == Some(at_ms)
+    pub(super) fn accepts_time(&self, at: WallTime) -> bool {
+        self.has_default || self.clamp_time(at) == Some(at)
     }
 
     /// Returns the nearest time that a partition accepts.
-    pub(super) fn clamp_time(&self, at_ms: u64) -> Option<u64> {
+    pub(super) fn clamp_time(&self, at: WallTime) -> Option<WallTime> {
         if self.has_default {
-            return Some(at_ms);
+            return Some(at);
         }
-        let next_index = self.ranges.partition_point(|range| range.from_ms <= at_ms);
+        let next_index = self.ranges.partition_point(|range| range.from <= at);
         let before = next_index.checked_sub(1).and_then(|at| self.ranges.get(at));
-        let earlier = before.map(|range| at_ms.min(range.to_ms.saturating_sub(1)));
-        let later = self.ranges.get(next_index).map(|range| range.from_ms);
+        let earlier = before.map(|range| at.min(range.to - 1));
+        let later = self.ranges.get(next_index).map(|range| range.from);
         match (earlier, later) {
-            (Some(earlier), Some(later)) if later - at_ms < at_ms - earlier => Some(later),
+            (Some(earlier), Some(later)) if later.ms_since(at) < at.ms_since(earlier) => Some(later),
             (None, later) => later,
             (earlier, _) => earlier,
         }
@@ -121,8 +122,8 @@ impl Partitions {
 
     /// Returns whether a partition overlaps a day.
     fn overlaps(&self, day: Day) -> bool {
-        let (from, to) = (day.start_ms(), day.after(1).start_ms());
-        self.ranges.iter().any(|range| range.from_ms < to && from < range.to_ms)
+        let (from, to) = (day.start(), day.after(1).start());
+        self.ranges.iter().any(|range| range.from < to && from < range.to)
     }
 }
 
@@ -130,11 +131,11 @@ impl Partitions {
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
+pub async fn now(connection: &mut PooledConnection) -> Result<WallTime, Error> {
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("now", "SELECT now()", &[]).await?;
     let row = rows.first().ok_or(Error::Empty { name: "now" })?;
-    Ok(days::to_millis(get(row, 0)?))
+    Ok(days::to_wall_time(get(row, 0)?))
 }
 
 /// Creates missing partitions for yesterday, today and the next [`AHEAD_DAYS`] days. Returns how many were created.
@@ -142,8 +143,8 @@ pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
 ///
 /// # Errors
 /// Fails if a partition cannot be created. The remaining partitions are still created.
-pub async fn ensure_ahead(connection: &mut PooledConnection, now_ms: u64) -> Result<usize, Error> {
-    let first = Day::of(now_ms).before(1);
+pub async fn ensure_ahead(connection: &mut PooledConnection, now: WallTime) -> Result<usize, Error> {
+    let first = Day::of(now).before(1);
     ensure(connection, (0..AHEAD_DAYS + 2).map(|days| first.after(days))).await
 }
 
@@ -200,14 +201,18 @@ mod tests {
     use super::*;
 
     fn with_ranges(bounds: &[(u64, u64)]) -> Partitions {
-        let range = |&(from_ms, to_ms): &(u64, u64)| PartitionRange { name: format!("p{from_ms}"), from_ms, to_ms };
+        let range = |&(from, to): &(u64, u64)| PartitionRange {
+            name: format!("p{from}"),
+            from: WallTime::from_ms(from),
+            to: WallTime::from_ms(to),
+        };
         Partitions { ranges: bounds.iter().map(range).collect(), ..Partitions::default() }
     }
 
     #[test]
     fn rows_go_to_the_nearest_partition() {
         let gap = with_ranges(&[(100, 200), (200, 300), (400, 500)]);
-        for (at, expected_ms) in [
+        for (at, expected) in [
             (0, 100),
             (100, 100),
             (199, 199),
@@ -221,20 +226,21 @@ mod tests {
             (500, 499),
             (u64::MAX, 499),
         ] {
-            assert_eq!(gap.clamp_time(at), Some(expected_ms), "{at}");
-            assert_eq!(gap.accepts_time(at), at == expected_ms, "{at}");
+            let (at, expected) = (WallTime::from_ms(at), WallTime::from_ms(expected));
+            assert_eq!(gap.clamp_time(at), Some(expected), "{at:?}");
+            assert_eq!(gap.accepts_time(at), at == expected, "{at:?}");
         }
-        assert_eq!(with_ranges(&[]).clamp_time(7), None);
-        assert_eq!(with_ranges(&[(0, u64::MAX)]).clamp_time(7), Some(7));
+        assert_eq!(with_ranges(&[]).clamp_time(WallTime::from_ms(7)), None);
+        assert_eq!(with_ranges(&[(0, u64::MAX)]).clamp_time(WallTime::from_ms(7)), Some(WallTime::from_ms(7)));
         let default = Partitions { has_default: true, ..with_ranges(&[]) };
-        assert_eq!(default.clamp_time(7), Some(7));
-        assert!(default.accepts_time(7));
+        assert_eq!(default.clamp_time(WallTime::from_ms(7)), Some(WallTime::from_ms(7)));
+        assert!(default.accepts_time(WallTime::from_ms(7)));
     }
 
     #[test]
     fn no_partition_is_created_for_a_day_that_is_covered() {
         let day = Day(20_000);
-        let (from, to) = (day.start_ms(), day.after(1).start_ms());
+        let (from, to) = (day.start().as_ms(), day.after(1).start().as_ms());
         assert!(with_ranges(&[(from, to)]).overlaps(day));
         assert!(with_ranges(&[(from + 1, from + 2)]).overlaps(day));
         assert!(with_ranges(&[(0, u64::MAX)]).overlaps(day));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
+use ampora_time::WallTime;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -36,12 +37,12 @@ ORDER BY at DESC, stream DESC, seq DESC LIMIT $7";
 /// # Errors
 /// Fails if the query fails.
 pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result<Vec<Item>, Error> {
-    let end = Position { at_ms: u64::MAX, stream: StreamId(u128::MAX), seq: u64::MAX };
+    let end = Position { at: WallTime::MAX, stream: StreamId(u128::MAX), seq: u64::MAX };
     let below = query.below.unwrap_or(end);
-    let before_ms = query.until_ms.unwrap_or(u64::MAX);
-    let before_ms = before_ms.min(below.at_ms.saturating_add(1));
-    let since = days::to_system_time(query.since_ms.unwrap_or_default());
-    let (before, below_at) = (days::to_system_time(before_ms), days::to_system_time(below.at_ms));
+    let before = query.until.unwrap_or(WallTime::MAX);
+    let before = before.min(below.at + 1);
+    let since = days::to_system_time(query.since.unwrap_or_default());
+    let (before, below_at) = (days::to_system_time(before), days::to_system_time(below.at));
     let stream = uuid::Uuid::from_u128(below.stream.0);
     let seq = bigint(below.seq).unwrap_or(i64::MAX);
     // allow one extra item, from which the caller learns whether another page follows
@@ -78,7 +79,7 @@ fn item_from_row(row: &Row) -> Result<Option<Item>, Error> {
     let body: Jsonb<String> = get(row, 5)?;
     Ok(Some(Item {
         position: Position {
-            at_ms: days::to_millis(get(row, 0)?),
+            at: days::to_wall_time(get(row, 0)?),
             stream: StreamId(get::<uuid::Uuid>(row, 1)?.as_u128()),
             seq: get::<i64>(row, 2)?.cast_unsigned(),
         },
@@ -106,7 +107,7 @@ pub async fn document(connection: &mut PooledConnection, hash: &BodyHash) -> Res
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u64)>, Error> {
+pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(WallTime, WallTime)>, Error> {
     // partitions are small and sorted by time, so each subquery stops at the first non-empty one
     let sql = "SELECT (SELECT at FROM agent_status_history ORDER BY at LIMIT 1),
                       (SELECT at FROM agent_status_history ORDER BY at DESC LIMIT 1)";
@@ -116,7 +117,7 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u6
         return Ok(None);
     };
     let (oldest, newest): (Option<SystemTime>, Option<SystemTime>) = (get(row, 0)?, get(row, 1)?);
-    Ok(oldest.zip(newest).map(|(oldest, newest)| (days::to_millis(oldest), days::to_millis(newest))))
+    Ok(oldest.zip(newest).map(|(oldest, newest)| (days::to_wall_time(oldest), days::to_wall_time(newest))))
 }
 
 /// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
@@ -148,13 +149,13 @@ ORDER BY a.instance_uid, k.kind";
 /// Fails if the query fails.
 pub async fn fleet_at(
     connection: &mut PooledConnection,
-    time_ms: u64,
+    time: WallTime,
     after: Option<InstanceUid>,
     limit: u16,
 ) -> Result<(Vec<AgentSnapshot>, Option<InstanceUid>), Error> {
     let limit = usize::from(limit).min(PAGE_MAX + 1);
     let after = after.unwrap_or(InstanceUid::nil());
-    let (time, rows_max) = (days::to_system_time(time_ms), limit as i64);
+    let (time, rows_max) = (days::to_system_time(time), limit as i64);
     let parameters: [Parameter<'_>; 3] = [(&after, Type::UUID), (&rows_max, Type::INT8), (&time, Type::TIMESTAMPTZ)];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("fleet_at", SELECT_FLEET_AT, &parameters).await?;

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use ampora_time::WallTime;
 use tokio_postgres::types::Type;
 
 use super::jsonb::Jsonb;
@@ -30,19 +31,19 @@ impl<'a> BatchBodies<'a> {
 
     /// Returns the body of an event for its row. If the row has another time than the event in order to fit a
     /// partition, the event's time is added to the body.
-    pub(super) fn body(&self, index: usize, row_time_ms: u64) -> Cow<'a, str> {
+    pub(super) fn body(&self, index: usize, row_time: WallTime) -> Cow<'a, str> {
         let event = &self.events[index].event;
-        let has_other_row_time = row_time_ms != event.at_ms;
+        let has_other_row_time = row_time != event.at;
         match (self.must_escape[index], has_other_row_time) {
             (false, false) => storable(&event.body),
-            (false, true) => Cow::Owned(with_time(&event.body, event.at_ms)),
+            (false, true) => Cow::Owned(with_time(&event.body, event.at)),
             (true, false) => Cow::Owned(escaped(&event.body, None)),
-            (true, true) => Cow::Owned(escaped(&event.body, Some(&rfc3339(event.at_ms)))),
+            (true, true) => Cow::Owned(escaped(&event.body, Some(&rfc3339(event.at)))),
         }
     }
 
     fn body_at_event_time(&self, index: usize) -> Cow<'a, str> {
-        self.body(index, self.events[index].event.at_ms)
+        self.body(index, self.events[index].event.at)
     }
 
     /// Prepares a retry after a failed write: finds the rejected body and marks it to be escaped, or else marks all

@@ -2,6 +2,7 @@
 //!
 //! Each step is short and bounded, and first checks that no newer holder of the retention lease has written.
 
+use ampora_time::WallTime;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
@@ -25,8 +26,8 @@ const CURSOR_EXTRA_DAYS: u64 = 400;
 /// The retention times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPeriods {
-    /// Wall time in milliseconds since 1970. The database server's time is used if it is earlier.
-    pub now_ms: u64,
+    /// The node's current time. The database server's time is used if it is earlier.
+    pub now: WallTime,
     /// Retention of status history, in days.
     pub history_days: u64,
     /// Retention of audit records and finished deliveries, in days.
@@ -98,22 +99,22 @@ pub async fn sweep(
     let existing = Partitions::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so use the earlier of the node's and the database server's time
-    let now_ms = periods.now_ms.min(existing.now_ms);
+    let now = periods.now.min(existing.now);
     let mut counts = DeletedCounts::default();
-    let oldest = Day::of(now_ms).before(periods.history_days);
+    let oldest = Day::of(now).before(periods.history_days);
     drop_partitions(connection, lease_fence, (&existing, oldest), &mut counts).await?;
-    let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
-    let (history_cutoff_ms, audit_cutoff_ms) = (cutoff_ms(periods.history_days), cutoff_ms(periods.audit_days));
-    let cursor_cutoff_ms = cutoff_ms(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
+    let cutoff = |days: u64| now - days.saturating_mul(days::DAY_MS);
+    let (history_cutoff, audit_cutoff) = (cutoff(periods.history_days), cutoff(periods.audit_days));
+    let cursor_cutoff = cutoff(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
     let steps = [
-        (DELETE_AGENTS, history_cutoff_ms, &mut counts.agents),
-        (DELETE_DOCUMENTS, history_cutoff_ms, &mut counts.documents),
-        (DELETE_AUDIT, audit_cutoff_ms, &mut counts.audit),
-        (DELETE_DELIVERIES, audit_cutoff_ms, &mut counts.deliveries),
-        (DELETE_CURSORS, cursor_cutoff_ms, &mut counts.cursors),
+        (DELETE_AGENTS, history_cutoff, &mut counts.agents),
+        (DELETE_DOCUMENTS, history_cutoff, &mut counts.documents),
+        (DELETE_AUDIT, audit_cutoff, &mut counts.audit),
+        (DELETE_DELIVERIES, audit_cutoff, &mut counts.deliveries),
+        (DELETE_CURSORS, cursor_cutoff, &mut counts.cursors),
     ];
-    for (sql, before_ms, deleted) in steps {
-        *deleted = delete(connection, lease_fence, sql, before_ms).await?;
+    for (sql, before, deleted) in steps {
+        *deleted = delete(connection, lease_fence, sql, before).await?;
         counts.more |= *deleted == ROWS_MAX;
     }
     Ok(counts)
@@ -123,9 +124,9 @@ async fn delete(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     sql: &str,
-    before_ms: u64,
+    before: WallTime,
 ) -> Result<u64, Error> {
-    let (before, rows_max) = (days::to_system_time(before_ms), ROWS_MAX.cast_signed());
+    let (before, rows_max) = (days::to_system_time(before), ROWS_MAX.cast_signed());
     let tx = begin_fenced(connection, lease_fence).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
     let deleted = tx.execute("retention", sql, &parameters).await?;

@@ -12,6 +12,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use ampora_time::WallTime;
 use serde::Deserialize;
 
 use crate::timestamp::rfc3339;
@@ -37,8 +38,8 @@ pub fn storable(body: &str) -> Cow<'_, str> {
 }
 
 /// Adds the event's time to the body. This is needed when the row is stored with a different time to fit a partition.
-pub(super) fn with_time(body: &str, at_ms: u64) -> String {
-    let at = rfc3339(at_ms);
+pub(super) fn with_time(body: &str, at: WallTime) -> String {
+    let at = rfc3339(at);
     let object = storable(body);
     let Some(unclosed) = object.trim_end().strip_suffix('}') else {
         return escaped(body, Some(&at));
@@ -260,7 +261,7 @@ mod tests {
 
     #[test]
     fn the_time_is_added_to_the_body() {
-        let at = 1_764_201_599_999;
+        let at = WallTime::from_ms(1_764_201_599_999);
         let time = r#""at":"2025-11-26T23:59:59.999Z""#;
         assert_eq!(with_time("{}", at), format!("{{{time}}}"));
         assert_eq!(with_time(r#"{"a":1} "#, at), format!(r#"{{"a":1,{time}}}"#));

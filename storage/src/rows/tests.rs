@@ -6,6 +6,7 @@ use ampora_raft::fleet::{Applied, Fleet};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
 use ampora_raft::records::FileMeta;
+use ampora_time::{FleetTime, WallTime};
 
 use super::*;
 use crate::flush::untimed;
@@ -32,8 +33,8 @@ impl Fixture {
     fn apply(&mut self, proposal: Proposal) -> Applied {
         self.index += 1;
         let entry = Entry {
-            time_ms: 1,
-            wall_ms: 1,
+            fleet_time: FleetTime::from_ms(1),
+            wall_time: WallTime::from_ms(1),
             origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None },
             proposal,
         };

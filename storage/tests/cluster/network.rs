@@ -15,12 +15,12 @@ use ampora_raft::consensus::{
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::{Origin, Proposal};
-use ampora_raft::time::Clock;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::{BootTime, Clock, WallTime};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -180,12 +180,12 @@ impl Timings for NodeHooks {
 }
 
 impl Clock for NodeHooks {
-    fn boot_ms(&self) -> u64 {
-        1 + u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX)
+    fn boot_time(&self) -> BootTime {
+        BootTime::from_ms(1) + u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn wall_ms(&self) -> u64 {
-        1_700_000_000_000 + self.ahead_ms.load(Ordering::Relaxed)
+    fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(1_700_000_000_000) + self.ahead_ms.load(Ordering::Relaxed)
     }
 }
 

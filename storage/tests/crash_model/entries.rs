@@ -9,6 +9,7 @@ use ampora_raft::proposal::{
 };
 use ampora_raft::records::{Action, Target, Transport};
 use ampora_raft::selector::Selector;
+use ampora_time::WallTime;
 
 /// A seeded random number generator (`SplitMix64`).
 pub(crate) struct Rng(u64);
@@ -134,8 +135,8 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
 /// Returns a random log entry for the current state of `fleet`.
 pub(crate) fn entry(rng: &mut Rng, fleet: &Fleet) -> Entry {
     Entry {
-        time_ms: fleet.meta().time_ms + rng.below(1_000),
-        wall_ms: 1_700_000_000_000,
+        fleet_time: fleet.meta().fleet_time + rng.below(1_000),
+        wall_time: WallTime::from_ms(1_700_000_000_000),
         origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None },
         proposal: proposal(rng, fleet),
     }

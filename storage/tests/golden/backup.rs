@@ -7,6 +7,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::records::{FleetMeta, Health, LogProgress, MemberNote};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::backup::{Header, Reader, Writer};
+use ampora_time::{FleetTime, WallTime};
 
 use super::{check_bytes, check_coverage, golden_samples, proposals};
 
@@ -20,8 +21,8 @@ fn the_backup_format_is_unchanged() {
         id: "5eb1".to_owned(),
         lineage: 7,
         applied_index: 300,
-        fleet_time_ms: 70_000,
-        created_ms: 1_700_000_000_000,
+        fleet_time: FleetTime::from_ms(70_000),
+        created_at: WallTime::from_ms(1_700_000_000_000),
         node: NodeId(1),
         version: "1.2.3".to_owned(),
         feature_level: 1,

@@ -9,6 +9,7 @@ use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
 use ampora_storage::history::spool::{Directory, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
+use ampora_time::WallTime;
 
 use super::{check_bytes, check_coverage, golden_samples};
 
@@ -23,7 +24,7 @@ fn document() -> Document {
 /// Returns one event of each kind. The last one refers to the document.
 fn events() -> Vec<Event> {
     let event = |(n, kind): (u64, EventKind)| Event {
-        at_ms: 1_700_000_000_000 - n,
+        at: WallTime::from_ms(1_700_000_000_000) - n,
         agent: InstanceUid::from_u128(0x1234),
         fence: Fence(n + 300),
         kind,
@@ -79,8 +80,7 @@ fn check_recorded_spool() {
     assert!(read().iter().map(|spooled| &spooled.event).eq(expected));
     let stored = spool.document(document().hash).unwrap();
     assert_eq!(stored, Some(document()));
-    let query =
-        Query { agent: expected[0].agent, since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 99 };
+    let query = Query { agent: expected[0].agent, since: None, until: None, kinds: Vec::new(), below: None, limit: 99 };
     let found = spool.query(&query).unwrap().items;
     let bodies = expected.iter().map(|event| &*event.body);
     assert!(found.iter().map(|item| &item.body).eq(bodies), "newest first");

@@ -2,7 +2,7 @@
 
 use ampora_raft::proposal::{NoteBackup, Proposal};
 use ampora_raft::records::LastBackup;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 
 pub(crate) const RECORD: LastBackup = LastBackup { index: 300, taken_at: DeadlineTime::from_ms(5_000) };
 

@@ -12,8 +12,8 @@ use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceU
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_raft::selector::Selector;
-use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, encode};
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
 use super::{check_coverage, check_round_trip};
 
@@ -50,7 +50,7 @@ pub(crate) fn health() -> Health {
         precedes_offer: false,
         status: "fine".into(),
         last_error: "none".into(),
-        since_ms: 1_700_000_000_000,
+        since: WallTime::from_ms(1_700_000_000_000),
         body: Some(BodyHash([9; 32])),
     }
 }
@@ -91,9 +91,9 @@ pub(crate) fn token(role: Role) -> Token {
         name: "name".into(),
         role,
         hash: [5; 32],
-        created_ms: 1,
+        created_at: WallTime::from_ms(1),
         expires_at: (role != Role::Admin).then_some(DeadlineTime::from_ms(2)),
-        expires_wall_ms: Some(7),
+        expires_at_wall: Some(WallTime::from_ms(7)),
         created_by: Some("admin".into()),
     }
 }
@@ -105,9 +105,9 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
         hash: [6; 32],
         uses: Some(300),
         expires_at: Some(DeadlineTime::from_ms(3)),
-        expires_wall_ms: Some(4),
+        expires_at_wall: Some(WallTime::from_ms(4)),
         labels: vec![("env".into(), "prod".into())],
-        created_ms: 5,
+        created_at: WallTime::from_ms(5),
         created_by: "admin".into(),
     }
 }
@@ -248,8 +248,8 @@ pub(crate) fn entry(proposal: Proposal) -> Entry {
     let idempotency =
         matches!(proposal, Proposal::CreateVersion(_)).then(|| Idempotency { key: "key".into(), digest: [6; 32] });
     Entry {
-        time_ms: 123_456,
-        wall_ms: 1_700_000_000_000,
+        fleet_time: FleetTime::from_ms(123_456),
+        wall_time: WallTime::from_ms(1_700_000_000_000),
         origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency },
         proposal,
     }

@@ -8,7 +8,7 @@ use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep, Rendered, Rollou
 use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
 use ampora_raft::rows::Row;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::{DeadlineTime, FleetTime};
 
 fn roster() -> Roster {
     Roster { lineage: u128::MAX - 1, index: 300, keys: vec![[1; 32], [2; 32]], addresses: vec!["eu:4322".into()] }
@@ -45,7 +45,7 @@ pub(crate) fn proposals() -> [Proposal; 10] {
             configuration: "eu.edge".into(),
             version: Some(1),
             rendered: Rendered::default(),
-            held_until_ms: None,
+            held_until: None,
             plan: None,
             replaces: None,
         })),
@@ -75,7 +75,7 @@ pub(crate) fn rows() -> Vec<Row> {
     }))];
     rows.extend(rejections.map(|rejection| {
         let outcome = Outcome::Rejected(rejection.into());
-        Row::Idempotency(Arc::new(IdempotencyRow { digest: [4; 32], outcome, index: 5, at_ms: 6 }))
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [4; 32], outcome, index: 5, at: FleetTime::from_ms(6) }))
     }));
     rows
 }

@@ -13,8 +13,8 @@ use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::{Row, RowKey, RowKind};
-use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, encode};
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
 use super::proposals::{REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid};
 use super::{check_bytes, check_coverage, check_round_trip};
@@ -49,9 +49,14 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         packages: Some(Box::new(packages())),
         home: NodeId(7),
         session: transports.get(n).map(|transport| session(*transport)),
-        released: Some(Box::new(Released { reason: REASONS[n], at_ms: 8, wall_ms: 9, last_sequence: Some(10) })),
-        first_seen_ms: 11,
-        last_change_ms: u64::MAX,
+        released: Some(Box::new(Released {
+            reason: REASONS[n],
+            at: FleetTime::from_ms(8),
+            wall_time: WallTime::from_ms(9),
+            last_sequence: Some(10),
+        })),
+        first_seen: WallTime::from_ms(11),
+        last_change: WallTime::MAX,
         custom_capabilities: vec!["org.example.cap".into()],
     });
     records.collect()
@@ -63,7 +68,7 @@ fn version() -> Arc<Version> {
         hash: hash(1),
         files: vec![FileMeta { name: "".into(), content_type: "text/yaml".into(), size: 70_000 }],
         comment: "why".into(),
-        created_ms: 5,
+        created_at: WallTime::from_ms(5),
         created_by: "admin".into(),
     })
 }
@@ -83,7 +88,7 @@ fn group(pace: Pace) -> Arc<Group> {
         variables: super::variables::values("oslo"),
         renderings: vec![super::variables::rendering()],
         revision: 12,
-        changed_ms: 13,
+        changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
     })
 }
@@ -92,7 +97,7 @@ fn dispatches() -> Vec<Arc<Dispatch>> {
     let states = [
         DispatchState::Expanding { cursor: Some(uid(3)) },
         DispatchState::Active,
-        DispatchState::Done { finished_ms: 1, finished_at_ms: 2 },
+        DispatchState::Done { finished_at: WallTime::from_ms(1), finished_at_fleet: FleetTime::from_ms(2) },
     ];
     let targets = [Target::Selector(selector()), Target::Agent(uid(1)), Target::Agent(uid(2))];
     let parts = actions().into_iter().zip(states).zip(targets);
@@ -103,10 +108,10 @@ fn dispatches() -> Vec<Arc<Dispatch>> {
                 action,
                 target,
                 requires: 1,
-                created_ms: 2,
+                created_at: WallTime::from_ms(2),
                 created_by: "admin".into(),
                 expires_at: DeadlineTime::from_ms(3),
-                expires_wall_ms: 4,
+                expires_at_wall: WallTime::from_ms(4),
                 state,
                 counts: Counts { queued: 1, sent: 2, succeeded: 3, failed: 4, expired: 5, cancelled: 300 },
             })
@@ -127,10 +132,10 @@ fn deliveries() -> Vec<Delivery> {
         dispatch: DispatchId(5),
         agent: uid(1),
         state,
-        queued_ms: 1,
-        sent_ms: Some(2),
-        sent_at_ms: Some(3),
-        finished_ms: Some(4),
+        queued_at: WallTime::from_ms(1),
+        sent_at: Some(WallTime::from_ms(2)),
+        sent_at_fleet: Some(FleetTime::from_ms(3)),
+        finished_at: Some(WallTime::from_ms(4)),
         sent_by: Some((NodeId(1), Epoch(2), Fence(3))),
         sent_hash: Some(hash(4)),
     };
@@ -168,11 +173,11 @@ fn rows() -> Vec<Row> {
     let mut rows = vec![
         Row::Meta(Arc::new(FleetMeta {
             lineage: u128::MAX - 1,
-            time_ms: 1,
+            fleet_time: FleetTime::from_ms(1),
             fence: 2,
             dispatch: 3,
             feature_level: 4,
-            founded_ms: 5,
+            founded_at: WallTime::from_ms(5),
         })),
         Row::Node(Arc::new(Node {
             id: NodeId(1),
@@ -183,7 +188,7 @@ fn rows() -> Vec<Row> {
             version: "1.2.3".into(),
             opamp_address: "a:1".into(),
             admin_address: "b:2".into(),
-            registered_ms: 4,
+            registered_at: WallTime::from_ms(4),
         })),
         Row::Configuration(Arc::new(Configuration { name: "conf".into(), versions: vec![version()], newest: 3 })),
         Row::BodyMeta(Arc::new(BodyMeta {
@@ -191,7 +196,7 @@ fn rows() -> Vec<Row> {
             present: u64::MAX,
             size: 1_000_000,
             references: 1,
-            staged_ms: 2,
+            staged_at: WallTime::from_ms(2),
             staged_index: 3,
         })),
         Row::BodyPart(Arc::new(vec![1, 2, 3].into())),
@@ -201,14 +206,16 @@ fn rows() -> Vec<Row> {
     rows.extend(dispatches().into_iter().map(Row::Dispatch));
     rows.extend(deliveries().into_iter().map(Arc::new).map(Row::Delivery));
     rows.extend([Role::Viewer, Role::Operator, Role::Admin].map(|r| Row::Token(Arc::new(token(r)))));
-    rows.extend(
-        outcomes()
-            .into_iter()
-            .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 }))),
-    );
+    rows.extend(outcomes().into_iter().map(|outcome| {
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
+    }));
     rows.push(Row::AuditHead(Arc::new(AuditHead { last: 300, hash: [8; 32], first: 7 })));
     rows.push(Row::Audit(Arc::new(audit::record(5))));
-    rows.push(Row::Downtime(Arc::new(Downtime { total_ms: 3_600_000, wall_ms: 1_700_000_000_000, at_ms: 5_000 })));
+    rows.push(Row::Downtime(Arc::new(Downtime {
+        total_ms: 3_600_000,
+        wall_time: WallTime::from_ms(1_700_000_000_000),
+        at: FleetTime::from_ms(5_000),
+    })));
     rows.extend(rollouts::group_states_and_rules());
     rows.push(Row::LastBackup(Arc::new(super::last_backup::RECORD)));
     rows.extend(access::rows());
@@ -225,7 +232,7 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
     let value: Arc<str> = "x".repeat(AUDIT_VALUE_BYTES_MAX).into();
     let record = AuditRecord {
         index: u64::MAX,
-        at_ms: u64::MAX,
+        at: WallTime::MAX,
         before: value.clone(),
         after: value,
         ..audit::record(TEXT_BYTES_MAX)

@@ -3,10 +3,12 @@
 use ampora_raft::ids::Fence;
 use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::Silence;
+use ampora_time::WallTime;
 
 use super::proposals::uid;
 
-pub(crate) const SILENCE: Silence = Silence { fence: Fence(300), since_ms: 1_700_000_000_000, is_long: true };
+pub(crate) const SILENCE: Silence =
+    Silence { fence: Fence(300), since: WallTime::from_ms(1_700_000_000_000), is_long: true };
 
 pub(crate) fn proposal() -> Proposal {
     Proposal::NoteSilence(NoteSilence {

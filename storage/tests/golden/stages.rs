@@ -8,6 +8,7 @@ use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
 use ampora_raft::selector::Selector;
+use ampora_time::{FleetTime, WallTime};
 
 const ID: RolloutId = RolloutId(300);
 const PER_GATE: PerGate = PerGate { failed: 7, unhealthy: 8, disconnected: 9 };
@@ -21,7 +22,7 @@ fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
             .into(),
         gates: Gates { percent: PER_GATE, min_agents: 3 },
         on_gate,
-        start_ms: Some(70_000),
+        start_at: Some(WallTime::from_ms(70_000)),
         window: Some(ChangeWindow {
             days: std::array::from_fn(|day| day < 5),
             from_minute: 1_320,
@@ -38,14 +39,14 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         version: Some(2),
         rendered: Rendered::default(),
         plan: Some(plan(GateAction::RollBack)),
-        held_until_ms: Some(80_000),
+        held_until: Some(WallTime::from_ms(80_000)),
         replaces: Some(ID),
     }))];
     let steps = [
         StageMove::Open { threshold: u64::MAX, agents: 70_000, named: vec![InstanceUid::max()] },
         StageMove::Soak,
         StageMove::EndSoak,
-        StageMove::Hold(Some(5)),
+        StageMove::Hold(Some(WallTime::from_ms(5))),
     ];
     let steps =
         steps.map(RolloutMove::Stage).into_iter().chain([RolloutMove::Fail, RolloutMove::Stage(StageMove::Reopen)]);
@@ -61,19 +62,19 @@ pub(crate) fn rows() -> Vec<Row> {
     };
     let states = [
         StageState::Running,
-        StageState::Soaking { since_at_ms: 1 },
+        StageState::Soaking { since: FleetTime::from_ms(1) },
         StageState::Waiting,
-        StageState::Closed { closed_ms: 2 },
+        StageState::Closed { closed_at: WallTime::from_ms(2) },
     ];
     let stages = states.map(|state| OpenedStage {
         state,
         threshold: 1 << 40,
         named: vec![InstanceUid::max()],
-        opened_ms: 10,
+        opened_at: WallTime::from_ms(10),
         counts: COUNTS,
         counted: PER_GATE,
-        counted_since_at_ms: 11,
-        counted_since_ms: 12,
+        counted_since_fleet: FleetTime::from_ms(11),
+        counted_since: WallTime::from_ms(12),
         may_reopen: true,
         counted_agents: vec![(InstanceUid::max(), Gate::Unhealthy)],
     });
@@ -81,7 +82,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Row::RolloutRecord(Arc::new(RolloutRecord {
             plan: RolloutPlan::Staged(plan(GateAction::Pause)),
             stages: stages.to_vec(),
-            held_until_ms: Some(80_000),
+            held_until: Some(WallTime::from_ms(80_000)),
             gate: Some(gate),
             inherits_offers: true,
             ..(*base).clone()
@@ -102,7 +103,7 @@ pub(crate) fn rows() -> Vec<Row> {
             digest: [1; 32],
             outcome: Outcome::Rejected(rejection),
             index: 2,
-            at_ms: 3,
+            at: FleetTime::from_ms(3),
         }))
     });
     records.into_iter().chain(rejections).collect()

@@ -7,6 +7,7 @@ use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
 use ampora_raft::records::{IdempotencyRow, Rendering, Variables};
 use ampora_raft::rows::Row;
+use ampora_time::FleetTime;
 
 pub(crate) fn values(site: &str) -> Variables {
     Variables::from([("rate".into(), "".into()), ("site".into(), site.into())])
@@ -36,5 +37,5 @@ pub(crate) fn rendering() -> Rendering {
 
 pub(crate) fn rows() -> [Row; 1] {
     let outcome = Outcome::Rejected(Rejection::RenderingOutdated("edge".into()));
-    [Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 }))]
+    [Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))]
 }

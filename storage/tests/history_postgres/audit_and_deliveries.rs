@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{ConfigHash, DispatchId, Fence, NodeId};
 use ampora_raft::records::AuditRecord;
-use ampora_raft::time::DeadlineTime;
 use ampora_storage::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage::postgres::cursor::dispatch_key;
 use ampora_storage::postgres::envelopes::{FinishedDelivery, read_deliveries, write_deliveries};
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 use ampora_storage::postgres::{CursorMove, Error};
+use ampora_time::{DeadlineTime, WallTime};
 
 use crate::fixtures::{LEASE_FENCE, Store, agent};
 use ampora_test_kit::postgres::{Server, Version};
@@ -40,7 +40,7 @@ fn audit_chain(count: u64) -> Vec<Arc<AuditRecord>> {
         let mut record = AuditRecord {
             seq,
             index: seq * 3,
-            at_ms: 1_764_000_000_000 + seq / 2,
+            at: WallTime::from_ms(1_764_000_000_000) + seq / 2,
             deadline_time: DeadlineTime::from_ms(seq),
             actor: if seq % 2 == 0 { "admin".into() } else { "ann".into() },
             from: "127.0.0.1:5".into(),
@@ -70,7 +70,7 @@ async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
         let Some((lineage, last)) = page.last() else {
             return all;
         };
-        query.below = Some((last.at_ms, *lineage, last.seq));
+        query.below = Some((last.at, *lineage, last.seq));
         all.extend(page.into_iter().map(|(_, record)| record));
     }
 }
@@ -100,8 +100,8 @@ async fn audit_records_are_written_once_and_can_be_verified() {
         }
         let by_ann = AuditQuery {
             actor: Some("ann".to_owned()),
-            since_ms: Some(records[4].at_ms),
-            until_ms: Some(records[9].at_ms),
+            since: Some(records[4].at),
+            until: Some(records[9].at),
             ..query
         };
         let seqs: Vec<_> = all_pages(&store, by_ann).await.iter().map(|record| record.seq).collect();
@@ -156,9 +156,9 @@ fn delivery(number: u64) -> FinishedDelivery {
         created_by: "admin".to_owned(),
         state: "failed".to_owned(),
         error: Some("agent_failed: no\0pe".to_owned()),
-        queued_ms: 1_764_000_000_000,
-        sent_ms: Some(1_764_000_000_001),
-        finished_ms: 1_764_000_000_002 + number / 2,
+        queued_at: WallTime::from_ms(1_764_000_000_000),
+        sent_at: Some(WallTime::from_ms(1_764_000_000_001)),
+        finished_at: WallTime::from_ms(1_764_000_000_002) + number / 2,
         sent_by: Some((NodeId(3), Fence(4))),
         config_hash: Some(ConfigHash([9; 32])),
     }
@@ -170,7 +170,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
         let mut all: Vec<_> = (1..=9).map(delivery).collect();
-        all[3] = FinishedDelivery { sent_ms: None, sent_by: None, config_hash: None, error: None, ..delivery(4) };
+        all[3] = FinishedDelivery { sent_at: None, sent_by: None, config_hash: None, error: None, ..delivery(4) };
         for (batch, seq) in [(&all[..5], 5), (&all[..5], 5), (&all[3..], 9), (&all[..2], 2)] {
             let written = write_deliveries(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
             written.unwrap();
@@ -181,7 +181,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         loop {
             let page = read_deliveries(&mut connection, agent(1), below, 4).await.unwrap();
             let Some(last) = page.last() else { break };
-            below = Some((last.finished_ms, last.dispatch));
+            below = Some((last.finished_at, last.dispatch));
             found.extend(page);
         }
         found.reverse();
@@ -201,12 +201,12 @@ async fn audit_records_and_deliveries_expire_after_the_audit_period() {
     write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await.unwrap();
     let all: Vec<_> = (1..=4).map(delivery).collect();
     write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all).await.unwrap();
-    let periods = |now_ms| RetentionPeriods { now_ms, history_days: 30, audit_days: 10 };
+    let periods = |now| RetentionPeriods { now, history_days: 30, audit_days: 10 };
     let period_ms = 10 * ampora_storage::postgres::days::DAY_MS;
-    let now_ms = 1_764_000_000_002 + period_ms;
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms)).await.unwrap();
+    let now = WallTime::from_ms(1_764_000_000_002) + period_ms;
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now)).await.unwrap();
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1)).await.unwrap();
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now + 1)).await.unwrap();
     assert_eq!((swept.audit, swept.deliveries), (2, 1));
 }
 

@@ -11,6 +11,7 @@ use ampora_storage::postgres::cursor;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::{Error, Observer, Options, PooledConnection, Postgres, Purpose, ServerRole};
+use ampora_time::WallTime;
 
 use ampora_test_kit::postgres::{Database, Server, sql_at};
 
@@ -87,10 +88,10 @@ pub(crate) fn pool(url: &str) -> Postgres {
 }
 
 /// Returns the current time. The Postgres server runs on the same machine, so its clock agrees.
-pub(crate) fn now_ms() -> u64 {
+pub(crate) fn now() -> WallTime {
     #[expect(clippy::disallowed_methods, reason = "the tests need the current day of the server")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.unwrap().as_millis()).expect("the time fits into u64")
+    WallTime::from_ms(u64::try_from(now.unwrap().as_millis()).expect("the time fits into u64"))
 }
 
 /// Returns the event stream with this ID. A stream holds the events that a node records between two starts.
@@ -113,11 +114,11 @@ pub(crate) fn agent(number: u128) -> InstanceUid {
     InstanceUid::from_u128(0x0198_0000_0000_7000_8000_0000_0000_0000 + number)
 }
 
-pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> SpooledEvent {
+pub(crate) fn event(seq: u64, at: WallTime, body: &str) -> SpooledEvent {
     SpooledEvent {
         seq,
         event: Event {
-            at_ms,
+            at,
             agent: agent(1),
             fence: Fence(1),
             kind: EventKind::Health,
@@ -129,8 +130,8 @@ pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> SpooledEvent {
 
 /// Returns events with these sequence numbers and the current time.
 pub(crate) fn events(seqs: std::ops::RangeInclusive<u64>) -> Vec<SpooledEvent> {
-    let now_ms = now_ms();
-    seqs.map(|seq| event(seq, now_ms, &format!(r#"{{"n":{seq}}}"#))).collect()
+    let now = now();
+    seqs.map(|seq| event(seq, now, &format!(r#"{{"n":{seq}}}"#))).collect()
 }
 
 pub(crate) fn hash(byte: u8) -> BodyHash {

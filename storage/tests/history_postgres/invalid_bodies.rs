@@ -9,7 +9,7 @@ use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{document, history};
 
-use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream, write};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream, write};
 use ampora_test_kit::postgres::{Database, Server, Version};
 
 /// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
@@ -50,14 +50,14 @@ fn parse_json(body: &str) -> serde_json::Value {
 /// Returns events that alternate between valid and problematic bodies, each with a flag as in
 /// [`problematic_bodies`].
 fn mixed_events() -> Vec<(SpooledEvent, bool)> {
-    let now_ms = now_ms();
+    let now = now();
     let bodies = problematic_bodies().into_iter().flat_map(|body| [(r#"{"a":1}"#.to_owned(), true), body]);
     let numbered = bodies.zip(1..);
-    numbered.map(|((body, is_unescaped), seq)| (event(seq, now_ms, &body), is_unescaped)).collect()
+    numbered.map(|((body, is_unescaped), seq)| (event(seq, now, &body), is_unescaped)).collect()
 }
 
 fn query_all() -> Query {
-    Query { agent: agent(1), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 1000 }
+    Query { agent: agent(1), since: None, until: None, kinds: Vec::new(), below: None, limit: 1000 }
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn the_latest_state_accepts_invalid_bodies_too() {
     let mut connection = store.connection().await;
     for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
         let seq = number as u64 + 1;
-        let mut bad = event(seq, now_ms(), &body);
+        let mut bad = event(seq, now(), &body);
         bad.event.fence = Fence(seq);
         bad.event.kind = EventKind::ALL[number % 7];
         let bad = [bad];
@@ -113,7 +113,7 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
     let mut events = Vec::new();
     for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
         let hash = hash(u8::try_from(number).unwrap());
-        let mut spooled = event(number as u64 + 1, now_ms(), "{}");
+        let mut spooled = event(number as u64 + 1, now(), "{}");
         spooled.event.document = Some(hash);
         events.push(spooled);
         documents.push(Document { hash, body: body.into() });
@@ -142,9 +142,9 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     let url = server.url(&name);
     let store = Store::from_database(Database { name, url }, "").await;
     let mut connection = store.connection().await;
-    let now_ms = now_ms();
+    let now = now();
     let bodies = [r#"{"a":"é"}"#, r#"{"a":"日本 😀"}"#, r#"{"a":"ü"}"#];
-    let events: Vec<_> = (1..).zip(bodies).map(|(seq, body)| event(seq, now_ms, body)).collect();
+    let events: Vec<_> = (1..).zip(bodies).map(|(seq, body)| event(seq, now, body)).collect();
     assert_eq!(write(&mut connection, test_stream(1), &events).await.unwrap(), 3);
     let written = write_latest(&mut connection, &batch(test_stream(1), &events), CLUSTER_NUMBER).await;
     assert_eq!(written.unwrap(), 3);

@@ -8,10 +8,11 @@ use ampora_storage::history::event::{EventKind, SpooledEvent};
 use ampora_storage::history::export::Batch;
 use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::latest::write_latest;
+use ampora_time::WallTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream};
 use ampora_test_kit::postgres::{Server, Version};
 
 /// The agent number, index into `EventKind::ALL`, fence and time offset from which an event is built.
@@ -34,9 +35,9 @@ fn case() -> impl Strategy<Value = Case> {
     ([stream(), stream()], cluster_numbers, order)
 }
 
-fn build_events(specs: &[EventSpec], base_ms: u64) -> Vec<SpooledEvent> {
-    let events = (1..).zip(specs).map(|(seq, (index, kind, fence, at))| {
-        let mut item = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
+fn build_events(specs: &[EventSpec], base: WallTime) -> Vec<SpooledEvent> {
+    let events = (1..).zip(specs).map(|(seq, (index, kind, fence, offset_ms))| {
+        let mut item = event(seq, base + *offset_ms, &format!(r#"{{"n":{seq}}}"#));
         item.event.agent = agent(*index);
         item.event.kind = EventKind::ALL[*kind];
         item.event.fence = Fence(*fence);
@@ -60,7 +61,7 @@ fn newest_ranks(
     for ((number, stream), cluster_number) in (1_u128..).zip(streams).zip(cluster_numbers) {
         for item in stream {
             let event = &item.event;
-            let rank = (cluster_number, event.fence.0, event.at_ms, item.seq, number);
+            let rank = (cluster_number, event.fence.0, event.at.as_ms(), item.seq, number);
             let by_kind = ranks.entry(event.agent).or_default();
             let newest = by_kind.entry(event.kind.as_str()).or_insert(rank);
             *newest = rank.max(*newest);
@@ -104,8 +105,8 @@ async fn write_twice(
 
 async fn check(store: &Store, (stream_specs, cluster_numbers, order): Case) {
     store.sql("TRUNCATE agent_latest, history_cursor");
-    let base_ms = now_ms();
-    let streams = stream_specs.map(|specs| build_events(&specs, base_ms));
+    let base = now();
+    let streams = stream_specs.map(|specs| build_events(&specs, base));
     let mut connection = store.connection().await;
     let mut unwritten = [&streams[0][..], &streams[1][..]];
     let final_writes = [(true, 30), (false, 30)];
@@ -147,7 +148,7 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
             for round in 0..20 {
                 let events: Vec<_> = (1..=40_u64)
                     .map(|n| {
-                        let mut item = event(round * 40 + n, 1_000 + round, "{}");
+                        let mut item = event(round * 40 + n, WallTime::from_ms(1_000 + round), "{}");
                         // the other node writes the agents in reverse order
                         let index = if number == 1 { n } else { 41 - n };
                         item.event.agent = agent(index.into());
@@ -167,10 +168,10 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
 async fn name_time_node_and_kind_have_their_own_columns() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let at_ms = 1_764_201_599_999;
-    let mut description = event(1, at_ms, r#"{"name":"edge-1","labels":{"env":"prod"}}"#);
+    let at = WallTime::from_ms(1_764_201_599_999);
+    let mut description = event(1, at, r#"{"name":"edge-1","labels":{"env":"prod"}}"#);
     description.event.kind = EventKind::Description;
-    let healthy = event(2, at_ms + 1, r#"{"healthy":true}"#);
+    let healthy = event(2, at + 1, r#"{"healthy":true}"#);
     let events = [description, healthy];
     let batch = Batch { upto: 5, ..batch(test_stream(1), &events) };
     assert_eq!(write_latest(&mut connection, &batch, CLUSTER_NUMBER).await.unwrap(), 5);

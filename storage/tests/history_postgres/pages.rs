@@ -9,23 +9,24 @@ use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{extent, fleet_at, history};
 use ampora_storage::postgres::{PooledConnection, partitions};
+use ampora_time::WallTime;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, now_ms, pool, test_stream, write};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, now, pool, test_stream, write};
 use ampora_test_kit::postgres::{Server, Version};
 
 /// Returns a strategy for events spread over four days, many with identical timestamps. Each event is given as
 /// an agent number, an index into `EventKind::ALL` and a time.
-fn event_specs(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
-    let at = (0..4_u64, 0..6_u64).prop_map(move |(day, ms)| base_ms - day * DAY_MS - ms);
+fn event_specs(base: WallTime) -> impl Strategy<Value = Vec<(u128, usize, WallTime)>> {
+    let at = (0..4_u64, 0..6_u64).prop_map(move |(day, ms)| base - day * DAY_MS - ms);
     prop::collection::vec((0..3_u128, 0..7_usize, at), 120..160)
 }
 
-fn build_events(specs: &[(u128, usize, u64)]) -> Vec<SpooledEvent> {
-    let events = (1..).zip(specs).map(|(seq, (index, kind, at_ms))| {
-        let mut entry = event(seq, *at_ms, &format!(r#"{{"n":{seq}}}"#));
+fn build_events(specs: &[(u128, usize, WallTime)]) -> Vec<SpooledEvent> {
+    let events = (1..).zip(specs).map(|(seq, (index, kind, at))| {
+        let mut entry = event(seq, *at, &format!(r#"{{"n":{seq}}}"#));
         entry.event.agent = agent(*index);
         entry.event.kind = EventKind::ALL[*kind];
         entry.event.fence = Fence(seq);
@@ -40,7 +41,7 @@ fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
     for (number, stream) in (1..).zip(streams) {
         for entry in stream {
             let event = &entry.event;
-            let position = Position { at_ms: event.at_ms, stream: StreamId(number), seq: entry.seq };
+            let position = Position { at: event.at, stream: StreamId(number), seq: entry.seq };
             let item = Item {
                 position,
                 node: test_stream(1).node,
@@ -57,13 +58,13 @@ fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
     items
 }
 
-fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
-    let time = move || prop::option::of((0..5_u64, 0..7_u64).prop_map(move |(d, ms)| base_ms - d * DAY_MS - ms));
+fn any_query(base: WallTime) -> impl Strategy<Value = Query> {
+    let time = move || prop::option::of((0..5_u64, 0..7_u64).prop_map(move |(d, ms)| base - d * DAY_MS - ms));
     let kinds = prop::collection::vec(0..7_usize, 0..4);
-    (0..4_u128, time(), time(), kinds, 1..40_u16).prop_map(|(index, since_ms, until_ms, kinds, limit)| Query {
+    (0..4_u128, time(), time(), kinds, 1..40_u16).prop_map(|(index, since, until, kinds, limit)| Query {
         agent: agent(index),
-        since_ms,
-        until_ms,
+        since,
+        until,
         kinds: kinds.into_iter().map(|kind| EventKind::ALL[kind]).collect(),
         below: None,
         limit,
@@ -95,24 +96,24 @@ async fn pages_equal_a_scan_of_all_events() {
     for version in Version::ALL {
         let server = Server::shared(version);
         let store = Store::new(server).await;
-        let base_ms = now_ms();
-        let streams: Vec<_> = sample(&event_specs(base_ms), 2).iter().map(|specs| build_events(specs)).collect();
+        let base = now();
+        let streams: Vec<_> = sample(&event_specs(base), 2).iter().map(|specs| build_events(specs)).collect();
         let mut connection = store.connection().await;
-        partitions::ensure_ahead(&mut connection, base_ms).await.unwrap();
+        partitions::ensure_ahead(&mut connection, base).await.unwrap();
         for (number, stream) in (1..).zip(&streams) {
             write(&mut connection, test_stream(number), stream).await.unwrap();
         }
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
         let mut proxied = proxied.primary().await.unwrap();
-        for query in sample(&any_query(base_ms), 40) {
+        for query in sample(&any_query(base), 40) {
             let expected = scan(&streams, &query);
             assert_eq!(all_pages(&mut connection, query.clone()).await, expected, "{query:?}");
             let first_page = expected.iter().take(query.limit.into());
             let page = history(&mut proxied, &query).await.unwrap();
             assert!(page.iter().eq(first_page));
         }
-        let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
+        let times = streams.iter().flatten().map(|entry| entry.event.at);
         let extent = extent(&mut connection).await.unwrap();
         assert_eq!(extent, times.clone().min().zip(times.max()));
     }
@@ -122,20 +123,20 @@ async fn pages_equal_a_scan_of_all_events() {
 async fn the_past_state_consists_of_the_newest_events_at_that_time() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    let base_ms = now_ms();
-    let specs = sample(&event_specs(base_ms), 1).remove(0);
+    let base = now();
+    let specs = sample(&event_specs(base), 1).remove(0);
     let stream = build_events(&specs);
     write(&mut connection, test_stream(1), &stream).await.unwrap();
     let written = write_latest(&mut connection, &batch(test_stream(1), &stream), CLUSTER_NUMBER).await;
     written.unwrap();
-    for time_ms in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base_ms - day * DAY_MS - ms)) {
+    for time in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base - day * DAY_MS - ms)) {
         let mut expected = Vec::new();
         for index in 0..3 {
             let newest = EventKind::ALL.into_iter().filter_map(|kind| {
                 let query = Query {
                     agent: agent(index),
-                    since_ms: None,
-                    until_ms: Some(time_ms + 1),
+                    since: None,
+                    until: Some(time + 1),
                     kinds: vec![kind],
                     below: None,
                     limit: 1,
@@ -151,7 +152,7 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
         let mut found = Vec::new();
         let mut after = None;
         loop {
-            let (page, next) = fleet_at(&mut connection, time_ms, after, 2).await.unwrap();
+            let (page, next) = fleet_at(&mut connection, time, after, 2).await.unwrap();
             found.extend(page.into_iter().map(|snapshot| (snapshot.agent, snapshot.items)));
             after = next;
             if next.is_none() {
@@ -168,16 +169,16 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
 async fn events_of_the_later_cluster_are_newer() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let base_ms = now_ms();
-    let make_event = |kind, fence, at_ms| {
-        let mut entry = event(1, at_ms, "{}");
+    let base = now();
+    let make_event = |kind, fence, at| {
+        let mut entry = event(1, at, "{}");
         entry.event.kind = kind;
         entry.event.fence = Fence(fence);
         entry.event.agent = agent(1);
         [entry]
     };
-    let earlier_cluster = make_event(EventKind::Disconnected, 900, base_ms);
-    let later_cluster = make_event(EventKind::Connected, 2, base_ms - 5);
+    let earlier_cluster = make_event(EventKind::Disconnected, 900, base);
+    let later_cluster = make_event(EventKind::Connected, 2, base - 5);
     for (stream, events, cluster) in [(1, &earlier_cluster, 1), (2, &later_cluster, 2)] {
         let batch = batch(test_stream(stream), events);
         let written = write_events(&mut connection, &batch, 30, cluster).await;
@@ -186,7 +187,7 @@ async fn events_of_the_later_cluster_are_newer() {
         written.unwrap();
     }
     let newest_kind = async |connection: &mut PooledConnection| {
-        let (found, _) = fleet_at(connection, base_ms, None, 9).await.unwrap();
+        let (found, _) = fleet_at(connection, base, None, 9).await.unwrap();
         found[0].items.last().map(|item| item.kind)
     };
     assert_eq!(newest_kind(&mut connection).await, Some(EventKind::Connected));
@@ -200,16 +201,16 @@ async fn events_of_the_later_cluster_are_newer() {
 async fn the_latest_state_is_used_if_the_history_is_deleted() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let old = [event(1, 1_000, r#"{"a":"\u0000"}"#)];
+    let old = [event(1, WallTime::from_ms(1_000), r#"{"a":"\u0000"}"#)];
     let written = write_latest(&mut connection, &batch(test_stream(1), &old), CLUSTER_NUMBER).await;
     written.unwrap();
-    let (found, next) = fleet_at(&mut connection, 1_000, None, 10).await.unwrap();
+    let (found, next) = fleet_at(&mut connection, WallTime::from_ms(1_000), None, 10).await.unwrap();
     assert_eq!(next, None);
     let [item] = &found[0].items[..] else {
         panic!("{found:?}");
     };
-    assert_eq!((item.position.at_ms, item.position.seq, &*item.body), (1_000, 1, r#"{"a":"\u0000"}"#));
+    assert_eq!((item.position.at, item.position.seq, &*item.body), (WallTime::from_ms(1_000), 1, r#"{"a":"\u0000"}"#));
     assert_eq!((item.position.stream, item.fence, item.node), (test_stream(1).id, Fence(1), test_stream(1).node));
-    let (found, _) = fleet_at(&mut connection, 999, None, 10).await.unwrap();
+    let (found, _) = fleet_at(&mut connection, WallTime::from_ms(999), None, 10).await.unwrap();
     assert_eq!(found, []);
 }

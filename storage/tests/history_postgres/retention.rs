@@ -12,11 +12,11 @@ use ampora_storage::postgres::partitions::ensure_ahead;
 use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep};
 use ampora_storage::postgres::{Error, Purpose};
 
-use crate::fixtures::{CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now_ms, test_stream, write};
+use crate::fixtures::{CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now, test_stream, write};
 use ampora_test_kit::postgres::{Server, Version};
 
 fn keep_days(history_days: u64) -> RetentionPeriods {
-    RetentionPeriods { now_ms: now_ms(), history_days, audit_days: 365 }
+    RetentionPeriods { now: now(), history_days, audit_days: 365 }
 }
 
 const COUNT_PARTITIONS: &str = "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
@@ -26,9 +26,9 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
-        let today = Day::of(now_ms());
+        let today = Day::of(now());
         let events: Vec<_> =
-            (0..10).map(|days_ago| event(10 - days_ago, today.before(days_ago).start_ms(), "{}")).collect();
+            (0..10).map(|days_ago| event(10 - days_ago, today.before(days_ago).start(), "{}")).collect();
         let mut events = events;
         events.reverse();
         write(&mut connection, test_stream(1), &events).await.unwrap();
@@ -55,8 +55,8 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
 async fn a_stale_fence_changes_nothing() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
-    let old = [event(1, today.before(20).start_ms(), "{}")];
+    let today = Day::of(now());
+    let old = [event(1, today.before(20).start(), "{}")];
     write(&mut connection, test_stream(1), &old).await.unwrap();
     let newer = LeaseFence { fence: 8, ..LEASE_FENCE };
     let swept_nothing = sweep(&mut connection, newer, keep_days(30)).await.unwrap();
@@ -74,10 +74,10 @@ async fn a_stale_fence_changes_nothing() {
 async fn a_clock_that_is_ahead_deletes_nothing() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
-    let recent_events: Vec<_> = (1..=5).map(|seq| event(seq, today.before(seq).start_ms(), "{}")).collect();
+    let today = Day::of(now());
+    let recent_events: Vec<_> = (1..=5).map(|seq| event(seq, today.before(seq).start(), "{}")).collect();
     write(&mut connection, test_stream(1), &recent_events).await.unwrap();
-    let clock_ahead = RetentionPeriods { now_ms: now_ms() + 20 * 365 * 86_400_000, ..keep_days(30) };
+    let clock_ahead = RetentionPeriods { now: now() + 20 * 365 * 86_400_000, ..keep_days(30) };
     let swept = sweep(&mut connection, LEASE_FENCE, clock_ahead).await.unwrap();
     assert_eq!(swept, DeletedCounts::default());
     assert_eq!(store.event_counts().0, 5);
@@ -88,8 +88,8 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
 async fn fences_of_different_clusters_are_independent() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
-    let old: Vec<_> = (1..=8).map(|seq| event(seq, today.before(20 + seq).start_ms(), "{}")).collect();
+    let today = Day::of(now());
+    let old: Vec<_> = (1..=8).map(|seq| event(seq, today.before(20 + seq).start(), "{}")).collect();
     write(&mut connection, test_stream(1), &old).await.unwrap();
     sweep(&mut connection, LEASE_FENCE, keep_days(300)).await.unwrap();
     let other_lineage = LeaseFence { lineage: 0xbeef, fence: 1, ..LEASE_FENCE };
@@ -110,8 +110,8 @@ async fn fences_of_different_clusters_are_independent() {
 async fn a_partition_that_is_in_use_is_dropped_later() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
-    let old = [event(1, today.before(20).start_ms(), "{}")];
+    let today = Day::of(now());
+    let old = [event(1, today.before(20).start(), "{}")];
     write(&mut connection, test_stream(1), &old).await.unwrap();
     let mut reader = store.connection().await;
     let read_transaction = reader.begin(Purpose::Read).await.unwrap();
@@ -129,10 +129,10 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
 async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
-    ensure_ahead(&mut connection, today.start_ms()).await.unwrap();
+    let today = Day::of(now());
+    ensure_ahead(&mut connection, today.start()).await.unwrap();
     let config_event = |seq: u64, days_ago: u64, document: u8, index: u128| {
-        let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
+        let mut spooled = event(seq, today.before(days_ago).start(), "{}");
         spooled.event.agent = agent(index);
         spooled.event.kind = EventKind::EffectiveConfig;
         spooled.event.document = Some(hash(document));
@@ -166,9 +166,9 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
 async fn disconnected_agents_and_finished_streams_are_deleted() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    let today = Day::of(now_ms());
+    let today = Day::of(now());
     let make_event = |seq: u64, days_ago: u64, kind: EventKind| {
-        let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
+        let mut spooled = event(seq, today.before(days_ago).start(), "{}");
         spooled.event.agent = agent(seq.into());
         spooled.event.kind = kind;
         spooled

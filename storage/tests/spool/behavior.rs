@@ -6,6 +6,7 @@ use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind, StreamId};
 use ampora_storage::history::query::{PAGE_MAX, Query};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
+use ampora_time::WallTime;
 
 use super::disk::CrashDisk;
 
@@ -16,7 +17,7 @@ fn open(disk: &CrashDisk, stream_id: u128) -> std::io::Result<Spool> {
 
 fn event(at_ms: u64, body_bytes: usize) -> Event {
     Event {
-        at_ms,
+        at: WallTime::from_ms(at_ms),
         agent: InstanceUid::from_u128(1),
         fence: Fence(1),
         kind: EventKind::Health,
@@ -45,7 +46,7 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
     spool.flush().unwrap();
     assert_eq!(stored_seqs(&spool, StreamId(1)), [1]);
     let read = spool.read(StreamId(2), 0, 9, usize::MAX).unwrap();
-    assert_eq!((read[0].seq, read[0].event.at_ms), (1, 3));
+    assert_eq!((read[0].seq, read[0].event.at), (1, WallTime::from_ms(3)));
     let streams: Vec<u128> = spool.streams(9).iter().map(|stream| stream.id.0).collect();
     assert_eq!(streams, [1, 2]);
 }
@@ -98,7 +99,7 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
     assert_eq!(spool.document(document.hash).unwrap(), None);
     spool.append(&[with_document], std::slice::from_ref(&document)).unwrap();
     assert_eq!(spool.document(document.hash).unwrap(), Some(document.clone()));
-    while spool.expire(9).unwrap().more {}
+    while spool.expire(WallTime::from_ms(9)).unwrap().more {}
     assert_eq!(spool.document(document.hash).unwrap(), None);
     assert_eq!(spool.bytes(), 0);
 }
@@ -131,7 +132,7 @@ fn the_largest_events_and_documents_survive_a_restart() {
     let spool = open(&disk, 2).unwrap();
     let page = spool.read_with_documents(StreamId(1), 0, 99, usize::MAX).unwrap();
     assert!(page.events.len() == 12 && page.documents == documents);
-    while spool.expire(9).unwrap().more {}
+    while spool.expire(WallTime::from_ms(9)).unwrap().more {}
     assert_eq!(spool.bytes(), 0);
 }
 
@@ -144,8 +145,8 @@ fn a_page_is_limited_in_bytes_and_points_to_the_next_page() {
     spool.flush().unwrap();
     let mut query = Query {
         agent: events[0].agent,
-        since_ms: None,
-        until_ms: None,
+        since: None,
+        until: None,
         kinds: Vec::new(),
         below: None,
         limit: u16::try_from(PAGE_MAX).unwrap(),

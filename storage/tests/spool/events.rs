@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid};
 use ampora_storage::history::event::{Document, Event, EventKind};
+use ampora_time::WallTime;
 use proptest::prelude::*;
 
 pub(crate) const AGENT_COUNT: u128 = 3;
@@ -34,7 +35,7 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
     let bytes = prop_oneof![8 => 2..200_usize, 1 => 4000..9000_usize];
     (0..AGENT_COUNT, kinds(), 0..3_u64, 0..TIME_END_MS, bytes, proptest::option::of(0..DOCUMENT_COUNT)).prop_map(
         |(agent_number, kind, fence, at_ms, bytes, document_number)| Event {
-            at_ms,
+            at: WallTime::from_ms(at_ms),
             agent: agent(agent_number),
             fence: Fence(fence),
             kind,

@@ -6,6 +6,7 @@ use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::export::{Cursors, ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
+use ampora_time::WallTime;
 use futures_util::FutureExt;
 
 use super::disk::CrashDisk;
@@ -18,7 +19,7 @@ fn open(disk: &CrashDisk, stream_id: u128) -> Spool {
 
 fn append_and_flush(spool: &Spool, count: u128) {
     let event = |agent| Event {
-        at_ms: 1,
+        at: WallTime::from_ms(1),
         agent: InstanceUid::from_u128(agent),
         fence: Fence(1),
         kind: EventKind::Health,

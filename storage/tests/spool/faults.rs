@@ -7,6 +7,7 @@ use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
 use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits};
+use ampora_time::WallTime;
 use proptest::prelude::*;
 
 use super::disk::CrashDisk;
@@ -33,7 +34,7 @@ fn filled(segments: u64) -> (CrashDisk, Spool) {
     let disk = CrashDisk::default();
     let spool = open(&disk, 1);
     let event = |seq: u64| Event {
-        at_ms: seq,
+        at: WallTime::from_ms(seq),
         agent: InstanceUid::from_u128(if seq % 10 == 1 { seq.into() } else { 0 }),
         fence: Fence(1),
         kind: EventKind::Health,
@@ -110,7 +111,7 @@ fn a_full_disk_deletes_segments_but_rewrites_none() {
     let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).unwrap();
     assert_eq!((shrunk.collapsed, shrunk.dropped), (0, 20));
     assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
-    while spool.expire(35).unwrap().more {}
+    while spool.expire(WallTime::from_ms(35)).unwrap().more {}
     assert_eq!((spool.events(), disk.segments().len()), (6, 1));
 }
 
@@ -148,24 +149,24 @@ fn a_rewrite_that_fails_briefly_deletes_no_segment() {
 #[test]
 fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
     let (disk, spool) = filled(3);
-    spool.expire(14).unwrap();
+    spool.expire(WallTime::from_ms(14)).unwrap();
     assert_eq!(seqs(&spool), (14..=30).collect::<Vec<_>>());
-    let expire = |before_ms| {
-        while spool.expire(before_ms).unwrap().more {}
+    let expire = |before| {
+        while spool.expire(before).unwrap().more {}
         disk.segments()
     };
-    let files = expire(14);
-    assert_eq!((files.len(), &files), (2, &expire(19)));
-    assert_eq!((spool.events(), spool.oldest_at_ms()), (12, Some(19)));
+    let files = expire(WallTime::from_ms(14));
+    assert_eq!((files.len(), &files), (2, &expire(WallTime::from_ms(19))));
+    assert_eq!((spool.events(), spool.oldest_at()), (12, Some(WallTime::from_ms(19))));
 
     let (disk, spool) = filled(0);
     let old = stored(&filled(3).1).into_values().collect::<Vec<_>>();
     spool.append(&old, &[]).unwrap();
-    let size_after = |before_ms| {
-        while spool.expire(before_ms).unwrap().more {}
+    let size_after = |before| {
+        while spool.expire(before).unwrap().more {}
         disk.segments()[0].1
     };
-    let sizes = [2, 11, 12, 22, 23].map(size_after);
+    let sizes = [2, 11, 12, 22, 23].map(WallTime::from_ms).map(size_after);
     let shrinks: Vec<bool> = sizes.windows(2).map(|it| it[1] < it[0]).collect();
     assert_eq!(shrinks, [false, true, false, true]);
 }
@@ -223,14 +224,8 @@ fn a_transient_read_error_loses_no_event() {
 
 #[test]
 fn a_permanent_read_error_stops_neither_startup_nor_queries_nor_shrinking() {
-    let query = Query {
-        agent: InstanceUid::from_u128(11),
-        since_ms: None,
-        until_ms: None,
-        kinds: Vec::new(),
-        below: None,
-        limit: 9,
-    };
+    let query =
+        Query { agent: InstanceUid::from_u128(11), since: None, until: None, kinds: Vec::new(), below: None, limit: 9 };
     // without its summary, the events of a segment cannot be counted
     for (at, known_events) in [(IN_RECORD, 40), (IN_TABLE, 40), (IN_SUMMARY, 30)] {
         for policy in [ShrinkPolicy::Collapse, ShrinkPolicy::Oldest] {

@@ -9,6 +9,7 @@ use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Event, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
 use ampora_storage::history::spool::{Directory, DiskDirectory, Spool, SpoolLimits};
+use ampora_time::WallTime;
 use proptest::prelude::*;
 
 use super::disk::CrashDisk;
@@ -21,7 +22,7 @@ enum Step {
     /// Reopens the spool with this stream ID, which may be smaller than the IDs of earlier streams.
     Reopen(u16),
     /// Removes the events before this time.
-    Expire(u64),
+    Expire(WallTime),
     /// Removes the events of the oldest stream up to this sequence number.
     Trim(u64),
 }
@@ -31,24 +32,17 @@ fn step() -> impl Strategy<Value = Step> {
         6 => prop::collection::vec(event(), 1..20).prop_map(Step::Append),
         3 => Just(Step::Flush),
         2 => (1..u16::MAX).prop_map(Step::Reopen),
-        1 => (0..TIME_END_MS).prop_map(Step::Expire),
+        1 => (0..TIME_END_MS).prop_map(WallTime::from_ms).prop_map(Step::Expire),
         1 => (0..20_u64).prop_map(Step::Trim),
     ]
 }
 
 fn query() -> impl Strategy<Value = Query> {
-    let time = || proptest::option::of(0..TIME_END_MS + 1);
+    let time = || proptest::option::of((0..TIME_END_MS + 1).prop_map(WallTime::from_ms));
     let some_kinds = prop::collection::vec(kinds(), 0..3);
-    (0..AGENT_COUNT, time(), time(), some_kinds, 1..9_u16).prop_map(
-        |(agent_number, since_ms, until_ms, kinds, limit)| Query {
-            agent: agent(agent_number),
-            since_ms,
-            until_ms,
-            kinds,
-            below: None,
-            limit,
-        },
-    )
+    (0..AGENT_COUNT, time(), time(), some_kinds, 1..9_u16).prop_map(|(agent_number, since, until, kinds, limit)| {
+        Query { agent: agent(agent_number), since, until, kinds, below: None, limit }
+    })
 }
 
 /// All existing events by position.
@@ -59,8 +53,8 @@ fn expected_items(model: &ReferenceModel, is_readable: impl Fn(&Position) -> boo
         is_readable(position)
             && event.agent == query.agent
             && (query.kinds.is_empty() || query.kinds.contains(&event.kind))
-            && query.since_ms.is_none_or(|since| since <= event.at_ms)
-            && query.until_ms.is_none_or(|until| event.at_ms < until)
+            && query.since.is_none_or(|since| since <= event.at)
+            && query.until.is_none_or(|until| event.at < until)
             && query.below.is_none_or(|below| **position < below)
     };
     let items = model.iter().rev().filter(matches_query);
@@ -104,7 +98,7 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
                 spool.append(&events, &documents_of(&events)).unwrap();
                 for event in events {
                     last_seq += 1;
-                    let position = Position { at_ms: event.at_ms, stream: spool.current().id, seq: last_seq };
+                    let position = Position { at: event.at, stream: spool.current().id, seq: last_seq };
                     model.insert(position, (spool.current().node, event));
                 }
             }
@@ -118,7 +112,7 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
             }
             Step::Expire(before) => {
                 while spool.expire(before).unwrap().more {}
-                model.retain(|position, _| position.at_ms >= before);
+                model.retain(|position, _| position.at >= before);
             }
             Step::Trim(upto) => {
                 let stream = spool.streams(1)[0].id;
@@ -136,9 +130,9 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
         assert_eq!(all_pages(&spool, query), expected_items(&model, is_readable, query));
     }
     assert_eq!(spool.events(), model.len() as u64);
-    let oldest = model.keys().next().map(|position| position.at_ms);
-    assert_eq!(spool.oldest_at_ms(), oldest);
-    while spool.expire(u64::MAX).unwrap().more {}
+    let oldest = model.keys().next().map(|position| position.at);
+    assert_eq!(spool.oldest_at(), oldest);
+    while spool.expire(WallTime::MAX).unwrap().more {}
     assert_eq!((spool.events(), spool.bytes()), (0, 0));
 }
 

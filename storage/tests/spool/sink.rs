@@ -47,7 +47,7 @@ pub(crate) struct ModelSink {
 pub(crate) fn keep_newer(latest: &mut LatestState, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let stored = latest.get(&key);
-    if stored.is_none_or(|(_, stored)| (stored.fence, stored.at_ms) <= (event.fence, event.at_ms)) {
+    if stored.is_none_or(|(_, stored)| (stored.fence, stored.at) <= (event.fence, event.at)) {
         latest.insert(key, (event_key, event.clone()));
     }
 }

@@ -10,6 +10,7 @@ use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter};
 use ampora_storage::history::query::Query;
 use ampora_storage::history::spool::{DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
+use ampora_time::WallTime;
 use futures_util::FutureExt;
 
 use super::events;
@@ -29,7 +30,7 @@ const LIMITS: SpoolLimits = SpoolLimits { segment_bytes: 6000, segments_max: 64,
 fn event(seq: u64) -> Event {
     let agent = if seq.is_multiple_of(5) { seq } else { seq % 3 };
     Event {
-        at_ms: seq,
+        at: WallTime::from_ms(seq),
         agent: events::agent(agent.into()),
         fence: Fence(1),
         kind: EventKind::Health,
@@ -68,8 +69,7 @@ fn export(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> ExportSte
 
 /// Checks that a page has only flushed and unchanged events of the agent, newest first and without duplicates.
 fn check_query(spool: &Spool) {
-    let query =
-        Query { agent: events::agent(0), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 50 };
+    let query = Query { agent: events::agent(0), since: None, until: None, kinds: Vec::new(), below: None, limit: 50 };
     let items = spool.query(&query).unwrap().items;
     assert!(items.is_sorted_by(|a, b| a.position > b.position));
     for item in items {

@@ -318,13 +318,13 @@ impl World {
         let latest = &self.sink.tables.lock().latest;
         let is_latest = |event_key: &&EventKey| {
             let event = &self.appended[*event_key];
-            let rank = (event.fence, event.at_ms, **event_key);
+            let rank = (event.fence, event.at, **event_key);
             let is_newer = |event_key: &EventKey| {
                 let other = &self.appended[event_key];
-                other.agent == event.agent && other.kind == event.kind && (other.fence, other.at_ms, *event_key) > rank
+                other.agent == event.agent && other.kind == event.kind && (other.fence, other.at, *event_key) > rank
             };
             let stored = latest.get(&(event.agent, event.kind));
-            let is_in_sink = stored.is_some_and(|(event_key, stored)| (stored.fence, stored.at_ms, *event_key) >= rank);
+            let is_in_sink = stored.is_some_and(|(event_key, stored)| (stored.fence, stored.at, *event_key) >= rank);
             !is_in_sink && !remaining.union(removed).any(is_newer)
         };
         removed.iter().filter(is_latest).copied().collect()

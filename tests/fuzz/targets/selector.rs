@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, ConfigState, Description, Label};
 use ampora_raft::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
+use ampora_time::WallTime;
 
 /// Panics if a guarantee is violated.
 pub(crate) fn check(bytes: &[u8]) {
@@ -77,8 +78,8 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
         home: NodeId(1),
         session: None,
         released: None,
-        first_seen_ms: 0,
-        last_change_ms: 0,
+        first_seen: WallTime::ZERO,
+        last_change: WallTime::ZERO,
     }
 }
 

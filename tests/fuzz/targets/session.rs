@@ -17,6 +17,7 @@ use ampora_proto::session::{
     StoredState, Transport,
 };
 use ampora_proto::wire;
+use ampora_time::BootTime;
 use bytes::Bytes;
 use prost::Message;
 
@@ -78,7 +79,7 @@ impl<'a> Input<'a> {
 
 struct Harness {
     session: Session,
-    now_ms: u64,
+    now: BootTime,
     connection: ConnectionKey,
     transport: Transport,
     /// The transport and the connection of the newest message.
@@ -120,7 +121,7 @@ impl Harness {
         let announced = stored.custom_capabilities.clone();
         Self {
             session: Session::new(UID, &stored),
-            now_ms: 1_000_000,
+            now: BootTime::from_ms(1_000_000),
             connection: ConnectionKey(1),
             transport: Transport::WebSocket,
             last_transport: Transport::WebSocket,
@@ -260,7 +261,7 @@ impl Harness {
         let outcome = self.session.handle_message(
             incoming,
             &mut MessageContext {
-                now_ms: self.now_ms,
+                now: self.now,
                 connection: self.connection,
                 transport: self.transport,
                 new_uid,
@@ -324,7 +325,7 @@ impl Harness {
         }
         assert!(outgoing.instruction_ids.iter().all(|id| self.unfinished.contains(id)), "{outgoing:?}");
         if self.writes_succeed {
-            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
+            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now);
         }
     }
 
@@ -332,9 +333,9 @@ impl Harness {
     fn send_due_messages(&mut self) {
         for _ in 0..2 * OUTSTANDING_MAX + 2 {
             self.advance_time(0);
-            let Some(outgoing) = self.session.next_unsolicited(self.now_ms) else {
+            let Some(outgoing) = self.session.next_unsolicited(self.now) else {
                 let due = self.session.poll_timeout();
-                assert!(due.is_none_or(|due| due > self.now_ms), "the caller would busy-loop: {due:?}");
+                assert!(due.is_none_or(|due| due > self.now), "the caller would busy-loop: {due:?}");
                 return;
             };
             assert_eq!(self.last_transport, Transport::WebSocket);
@@ -344,8 +345,8 @@ impl Harness {
     }
 
     fn advance_time(&mut self, ms: u64) {
-        self.now_ms += ms;
-        let events = self.session.handle_timeout(self.now_ms);
+        self.now += ms;
+        let events = self.session.handle_timeout(self.now);
         self.check_events(events);
     }
 

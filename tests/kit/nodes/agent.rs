@@ -17,6 +17,7 @@ use ampora_proto::wire::{
     ComponentHealth, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses, ServerToAgent,
     ServerToAgentFlags,
 };
+use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio_tungstenite::tungstenite::{self, Error, Message, WebSocket};
@@ -68,7 +69,7 @@ impl Agent {
     pub fn new(label: &str) -> Self {
         let reports = REPORTS_STATUS | REPORTS_HEALTH | REPORTS_EFFECTIVE_CONFIG | REPORTS_REMOTE_CONFIG;
         Self {
-            uid: identity::uuid_v7(1_800_000_000_000, rand::random()),
+            uid: identity::uuid_v7(WallTime::from_ms(1_800_000_000_000), rand::random()),
             label: label.to_owned(),
             labels: Vec::new(),
             capabilities: reports | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND,

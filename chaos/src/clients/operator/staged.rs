@@ -74,7 +74,7 @@ fn start_request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout>
         version: Some(version),
         rendered: Rendered { hashes: Some((hash, hash)), ..Rendered::default() },
         plan: Some(Arc::new(plan)),
-        held_until_ms: None,
+        held_until: None,
         replaces: None,
     })
 }

@@ -1,5 +1,6 @@
 //! Properties of sessions in which messages are lost, repeated, reordered or delayed.
 
+use ampora_time::BootTime;
 use proptest::prelude::*;
 
 use super::*;
@@ -66,7 +67,7 @@ struct Observations {
     /// IDs of instructions whose result was reported.
     ended_ids: Vec<InstructionId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
-    full_state_request: Option<(u64, u64)>,
+    full_state_request: Option<(BootTime, u64)>,
     offer_count: usize,
     /// The number of messages that were identical to the previous one.
     repeats: usize,
@@ -179,15 +180,15 @@ impl Scenario {
         }
         // The flag 0x1 requests the full state.
         if outgoing.message.flags & 0x1 != 0 {
-            let now_ms = self.test.now_ms;
+            let now = self.test.now;
             let wait_ms = match self.observed.full_state_request {
                 None => FULL_STATE_FIRST_MS,
-                Some((at_ms, wait_ms)) => {
-                    assert!(now_ms >= at_ms + wait_ms, "requested again within {wait_ms} ms");
+                Some((at, wait_ms)) => {
+                    assert!(now >= at + wait_ms, "requested again within {wait_ms} ms");
                     (wait_ms * 2).min(FULL_STATE_MAX_MS)
                 }
             };
-            self.observed.full_state_request = Some((now_ms, wait_ms));
+            self.observed.full_state_request = Some((now, wait_ms));
         }
     }
 
@@ -196,7 +197,7 @@ impl Scenario {
         let outcome = self.test.session.handle_message(
             decode_http(Bytes::from(sent.0.encode_to_vec())).unwrap(),
             &mut MessageContext {
-                now_ms: self.test.now_ms,
+                now: self.test.now,
                 connection: self.test.connection,
                 transport: self.test.transport,
                 new_uid: None,
@@ -217,7 +218,7 @@ impl Scenario {
     fn drain_unsolicited(&mut self) {
         // At most sixteen restarts, sixteen custom messages and one offer.
         for _ in 0..=2 * OUTSTANDING_MAX + 1 {
-            let Some(outgoing) = self.test.session.next_unsolicited(self.test.now_ms) else {
+            let Some(outgoing) = self.test.session.next_unsolicited(self.test.now) else {
                 return;
             };
             assert_eq!(self.test.transport, Transport::WebSocket);
@@ -256,7 +257,7 @@ impl Scenario {
             self.observed.offer_count += 1;
         }
         if self.test.confirms_writes {
-            session.record_written(outgoing.offer, &outgoing.instruction_ids, self.test.now_ms);
+            session.record_written(outgoing.offer, &outgoing.instruction_ids, self.test.now);
         }
     }
 
@@ -349,7 +350,7 @@ proptest! {
     fn the_number_of_offers_of_one_hash_is_limited(steps in prop::collection::vec(step(), 1..120)) {
         let mut scenario = Scenario::new();
         scenario.test.session.set_desired(Some([9; 32]));
-        let start_ms = scenario.test.now_ms;
+        let started_at = scenario.test.now;
         for step in steps {
             let excluded = matches!(step, Step::SetsDesired(_) | Step::QueuesPush | Step::Discards(_) | Step::ConfirmsWrites(_));
             if !excluded {
@@ -358,7 +359,7 @@ proptest! {
         }
         // The limit allows for the first offer, one more on another connection, one per minute, one for each new
         // process without a configuration, and repeated replies.
-        let minutes = usize::try_from((scenario.test.now_ms - start_ms) / OFFER_RETRY_FIRST_MS).unwrap();
+        let minutes = usize::try_from(scenario.test.now.ms_since(started_at) / OFFER_RETRY_FIRST_MS).unwrap();
         prop_assert!(scenario.observed.offer_count <= 2 + minutes + scenario.observed.process_starts + scenario.observed.repeats);
     }
 }

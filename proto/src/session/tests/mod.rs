@@ -10,6 +10,7 @@ mod replies;
 mod sequence;
 mod vectors;
 
+use ampora_time::BootTime;
 use bytes::Bytes;
 use prost::Message;
 
@@ -110,7 +111,7 @@ impl AgentMessage {
 /// An agent connected to a session, with a clock that the test controls.
 pub(super) struct TestSession {
     pub(super) session: Session,
-    pub(super) now_ms: u64,
+    pub(super) now: BootTime,
     pub(super) connection: ConnectionKey,
     pub(super) transport: Transport,
     pub(super) full_state_allowed: bool,
@@ -134,7 +135,7 @@ impl TestSession {
         session.set_owned(true);
         Self {
             session,
-            now_ms: 1_000_000,
+            now: BootTime::from_ms(1_000_000),
             connection: ConnectionKey(1),
             transport: Transport::WebSocket,
             full_state_allowed: true,
@@ -171,7 +172,7 @@ impl TestSession {
         let outcome = self.session.handle_message(
             incoming,
             &mut MessageContext {
-                now_ms: self.now_ms,
+                now: self.now,
                 connection: self.connection,
                 transport: self.transport,
                 new_uid: None,
@@ -186,15 +187,15 @@ impl TestSession {
 
     /// Returns the next message that the server sends on its own.
     pub(super) fn next_unsolicited(&mut self) -> Option<Reply> {
-        let outgoing = self.session.next_unsolicited(self.now_ms)?;
+        let outgoing = self.session.next_unsolicited(self.now)?;
         let uid = self.session.uid();
         Some(self.check_and_summarize(outgoing, uid))
     }
 
     /// Advances the clock by `ms` and returns the events of the timeouts that expired.
     pub(super) fn advance(&mut self, ms: u64) -> Vec<SessionEvent> {
-        self.now_ms += ms;
-        self.session.handle_timeout(self.now_ms)
+        self.now += ms;
+        self.session.handle_timeout(self.now)
     }
 
     pub(super) fn reconnect(&mut self) {
@@ -205,7 +206,7 @@ impl TestSession {
     /// Checks the fields that all messages have in common, and the encoding (C-064, C-073, C-086, C-240).
     fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
         if self.confirms_writes {
-            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
+            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now);
         }
         let reply = Reply {
             full_state: outgoing.message.flags & 0x1 != 0,

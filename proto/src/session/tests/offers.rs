@@ -104,7 +104,7 @@ fn without_a_status_an_offer_is_repeated_with_doubling_delays() {
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     let mut number = 0;
     for wait_s in [60, 120, 240, 480, 960, 1920, 3600, 3600] {
-        assert_eq!(test.session.poll_timeout(), Some(test.now_ms + wait_s * 1_000));
+        assert_eq!(test.session.poll_timeout(), Some(test.now + wait_s * 1_000));
         test.advance(wait_s * 1_000 - 1);
         number += 1;
         assert_eq!((test.reply_to(heartbeat(number)), test.next_unsolicited()), (ACK, None), "{wait_s}");

@@ -2,6 +2,8 @@
 //!
 //! A *push* is an operator's instruction to offer the desired configuration again.
 
+use ampora_time::BootTime;
+
 use super::*;
 
 const FIRST_ID: InstructionId = InstructionId(1);
@@ -24,8 +26,8 @@ fn a_waiting_push_ends_when_the_assignment_is_removed() {
     test.session.set_desired(Some(A));
     test.session.push_config(FIRST_ID).unwrap();
     test.session.set_desired(None);
-    assert_eq!(test.session.poll_timeout(), Some(0));
-    assert_eq!(test.session.handle_timeout(0), [SessionEvent::PushUnassigned(FIRST_ID)]);
+    assert_eq!(test.session.poll_timeout(), Some(BootTime::ZERO));
+    assert_eq!(test.session.handle_timeout(BootTime::ZERO), [SessionEvent::PushUnassigned(FIRST_ID)]);
     assert!(test.session.is_idle());
 }
 
@@ -38,9 +40,9 @@ fn a_lost_push_without_an_assignment_ends_with_its_connection() {
     test.session.push_config(FIRST_ID).unwrap();
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.set_desired(None);
-    assert_eq!(test.session.handle_timeout(0), []);
+    assert_eq!(test.session.handle_timeout(BootTime::ZERO), []);
     test.session.connection_lost(test.connection);
-    assert_eq!(test.session.handle_timeout(0), [SessionEvent::PushUnassigned(FIRST_ID)]);
+    assert_eq!(test.session.handle_timeout(BootTime::ZERO), [SessionEvent::PushUnassigned(FIRST_ID)]);
 }
 
 /// C-240: the command and the offer are separate messages; C-242: each is sent once.
@@ -50,8 +52,11 @@ fn commands_are_sent_in_order_and_separately_from_the_offer() {
     test.session.restart(FIRST_ID).unwrap();
     test.session.restart(SECOND_ID).unwrap();
     test.session.set_desired(Some(A));
-    assert_eq!(test.session.next_unsolicited(0).map(|first| first.instruction_ids), Some(vec![FIRST_ID]));
-    assert_eq!(test.session.next_unsolicited(0).map(|second| second.instruction_ids), Some(vec![SECOND_ID]));
+    assert_eq!(test.session.next_unsolicited(BootTime::ZERO).map(|first| first.instruction_ids), Some(vec![FIRST_ID]));
+    assert_eq!(
+        test.session.next_unsolicited(BootTime::ZERO).map(|second| second.instruction_ids),
+        Some(vec![SECOND_ID])
+    );
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.next_unsolicited(), None);
 }
@@ -146,7 +151,7 @@ fn a_new_connection_or_sequence_confirms_a_restart() {
 #[test]
 fn a_restart_without_effect_times_out_after_two_minutes() {
     let mut test = with_restart_sent();
-    assert_eq!(test.session.poll_timeout(), Some(test.now_ms + RESTART_CONFIRM_MS));
+    assert_eq!(test.session.poll_timeout(), Some(test.now + RESTART_CONFIRM_MS));
     assert_eq!(test.advance(RESTART_CONFIRM_MS - 1), []);
     assert_eq!(test.advance(1), [SessionEvent::RestartTimedOut(FIRST_ID)]);
     assert_eq!(test.session.poll_timeout(), None);
@@ -197,7 +202,7 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
         assert_eq!(test.reply_to(full_report(0).status(&A, status)), ACK);
         test.session.push_config(FIRST_ID).unwrap();
         test.session.push_config(SECOND_ID).unwrap();
-        let pushed = test.session.next_unsolicited(test.now_ms).unwrap();
+        let pushed = test.session.next_unsolicited(test.now).unwrap();
         assert_eq!((pushed.offer, pushed.instruction_ids.as_slice()), (Some(A), [FIRST_ID, SECOND_ID].as_slice()));
         assert_eq!(test.next_unsolicited(), None);
     }
@@ -286,7 +291,7 @@ fn a_push_that_is_too_large_fails() {
     test.confirms_writes = false;
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.offer_discarded(A);
-    assert_eq!(test.session.poll_timeout(), Some(0));
+    assert_eq!(test.session.poll_timeout(), Some(BootTime::ZERO));
     let events = test.advance(0);
     assert!(
         matches!(events.as_slice(), [SessionEvent::PushFailed(FIRST_ID, text)] if text.contains("limit")),
@@ -304,7 +309,7 @@ fn a_push_known_to_be_too_large_fails_without_being_sent() {
     }
     assert_eq!(test.session.push_config(FIRST_ID), Err(InstructionError::MailboxFull));
     assert_eq!(test.next_unsolicited(), None);
-    assert_eq!(test.session.poll_timeout(), Some(0));
+    assert_eq!(test.session.poll_timeout(), Some(BootTime::ZERO));
     let events = test.advance(0);
     assert_eq!(events.len(), 16);
     assert!(matches!(events[0], SessionEvent::PushFailed(InstructionId(0), _)));
@@ -318,8 +323,8 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         let mut test = TestSession::with_known_agent();
         test.session.set_desired(Some(A));
         test.session.restart(FIRST_ID).unwrap();
-        let sent_ids = test.session.next_unsolicited(0).map(|sent| sent.instruction_ids);
-        test.session.record_written(None, &sent_ids.unwrap_or_default(), 0);
+        let sent_ids = test.session.next_unsolicited(BootTime::ZERO).map(|sent| sent.instruction_ids);
+        test.session.record_written(None, &sent_ids.unwrap_or_default(), BootTime::ZERO);
         test.session.restart(SECOND_ID).unwrap();
         let events = test.session.abandon_instructions(moved);
         let confirmed = events.contains(&SessionEvent::RestartConfirmed(FIRST_ID));
@@ -327,7 +332,7 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         assert!(events.contains(&SessionEvent::RestartUnconfirmed(SECOND_ID)));
         test.session.set_owned(true);
         assert_eq!(test.session.can_drop(), moved);
-        let next_message = test.session.next_unsolicited(0);
+        let next_message = test.session.next_unsolicited(BootTime::ZERO);
         assert!(next_message.is_none_or(|sent| sent.offer.is_some()));
     }
 }

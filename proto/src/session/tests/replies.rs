@@ -1,5 +1,7 @@
 //! Tests of replies, reports, capabilities, components and disconnects (conformance groups G, H, T and U).
 
+use ampora_time::BootTime;
+
 use super::*;
 
 /// C-083, C-085, C-087, C-211: the smallest complete reply. `TestSession` compares the whole message.
@@ -107,7 +109,7 @@ fn a_disconnect_message_is_fully_processed_and_a_later_message_reconnects() {
     let outcome = test.session.handle_message(
         incoming,
         &mut MessageContext {
-            now_ms: 0,
+            now: BootTime::ZERO,
             connection: test.connection,
             transport: test.transport,
             new_uid: None,
@@ -147,7 +149,7 @@ fn a_new_uid_is_assigned_in_a_reply_to_the_old_one() {
     let outcome = test.session.handle_message(
         incoming,
         &mut MessageContext {
-            now_ms: 0,
+            now: BootTime::ZERO,
             connection: test.connection,
             transport: test.transport,
             new_uid: Some(new_uid),

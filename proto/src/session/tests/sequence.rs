@@ -42,7 +42,7 @@ fn one_gap_causes_one_request() {
     assert_eq!(test.reply_to(heartbeat(6)), ACK);
     assert_eq!(test.reply_to(heartbeat(7)), ACK);
     assert_eq!(test.reply_to(full_report(8)), ACK);
-    test.now_ms += FULL_STATE_MAX_MS;
+    test.now += FULL_STATE_MAX_MS;
     assert_eq!(test.reply_to(heartbeat(9)), ACK);
 }
 
@@ -53,10 +53,10 @@ fn an_unanswered_request_is_repeated_with_doubling_delays() {
     assert_eq!(test.reply_to(heartbeat(2)), FULL_STATE);
     let mut number = 2;
     for wait_s in [5, 10, 20, 40, 80, 160, 320, 600, 600] {
-        test.now_ms += wait_s * 1_000 - 1;
+        test.now += wait_s * 1_000 - 1;
         number += 1;
         assert_eq!(test.reply_to(heartbeat(number)), ACK, "before {wait_s} s");
-        test.now_ms += 1;
+        test.now += 1;
         number += 1;
         assert_eq!(test.reply_to(heartbeat(number)), FULL_STATE, "after {wait_s} s");
     }
@@ -73,7 +73,7 @@ fn an_unanswered_request_is_repeated_with_doubling_delays() {
 fn a_client_without_valid_numbers_is_not_asked_in_every_reply() {
     let mut test = TestSession::with_known_agent();
     let requests = (0..20).filter(|step: &u64| {
-        test.now_ms += 100;
+        test.now += 100;
         test.reply_to(with_description(1).health(step.is_multiple_of(2))) == FULL_STATE
     });
     assert_eq!(requests.count(), 1);
@@ -191,12 +191,12 @@ fn a_delayed_request_is_sent_once_without_waiting_for_a_message() {
     let mut test = TestSession::with_known_agent();
     test.full_state_allowed = false;
     assert_eq!(test.reply_to(heartbeat(5)), ACK);
-    let now_ms = test.now_ms;
-    assert!(!test.session.queue_full_state_request(now_ms, &mut || false));
+    let now = test.now;
+    assert!(!test.session.queue_full_state_request(now, &mut || false));
     assert_eq!(test.next_unsolicited(), None);
-    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
+    assert!(test.session.queue_full_state_request(now, &mut || true));
     assert_eq!(test.next_unsolicited(), Some(FULL_STATE));
-    assert!(!test.session.queue_full_state_request(now_ms, &mut || true));
+    assert!(!test.session.queue_full_state_request(now, &mut || true));
     assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.reply_to(full_report(6)), ACK);
 }
@@ -206,13 +206,13 @@ fn a_delayed_request_is_dropped_after_a_full_report_or_a_disconnect() {
     let mut test = TestSession::with_known_agent();
     test.full_state_allowed = false;
     assert_eq!(test.reply_to(heartbeat(5)), ACK);
-    let now_ms = test.now_ms;
-    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
+    let now = test.now;
+    assert!(test.session.queue_full_state_request(now, &mut || true));
     assert_eq!(test.reply_to(full_report(6)), ACK);
     assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.reply_to(heartbeat(9)), ACK);
-    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
+    assert!(test.session.queue_full_state_request(now, &mut || true));
     test.reconnect();
     assert_eq!(test.next_unsolicited(), None);
-    assert!(!test.session.queue_full_state_request(now_ms, &mut || true));
+    assert!(!test.session.queue_full_state_request(now, &mut || true));
 }

@@ -119,7 +119,7 @@ fn send_all(test: &mut TestSession, prefix: &str, expected: &[Reply]) {
 }
 
 fn send_and_check(test: &mut TestSession, name: &str, expected: Reply) {
-    test.now_ms += 1_000;
+    test.now += 1_000;
     assert_eq!(test.reply_to_bytes(body(name).to_vec()), expected, "{name}");
     assert!(!test.events.contains(&SessionEvent::GapSeen), "{name}");
 }

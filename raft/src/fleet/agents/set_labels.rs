@@ -55,7 +55,7 @@ impl Command for SetLabels {
             return Err(Rejection::TooLarge("record".into()));
         }
         cx.audit("agent.label", &self.agent, Json::labels(&stored.server_labels), Json::labels(&agent.server_labels));
-        agent.last_change_ms = cx.wall_ms;
+        agent.last_change = cx.wall_time;
         fleet.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged { uid: self.agent, may_change_group: true });
         Ok(())

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 use std::sync::Arc;
 
+use ampora_time::{DeadlineTime, WallTime};
 use sha2::{Digest, Sha256};
 
 use crate::fleet::limits::{AUDIT_TEXT_BYTES_MAX, AUDIT_VALUE_BYTES_MAX};
 use crate::ids::BodyHash;
-use crate::time::DeadlineTime;
 
 /// A JSON value whose numbers are all integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,6 +120,12 @@ impl From<bool> for Json {
 
 impl From<DeadlineTime> for Json {
     fn from(time: DeadlineTime) -> Self {
+        time.as_ms().into()
+    }
+}
+
+impl From<WallTime> for Json {
+    fn from(time: WallTime) -> Self {
         time.as_ms().into()
     }
 }

@@ -63,7 +63,7 @@ impl Fleet {
         let mut record = AuditRecord {
             seq: head.last,
             index: cx.index,
-            at_ms: cx.wall_ms,
+            at: cx.wall_time,
             deadline_time: cx.deadline_time,
             actor,
             from,

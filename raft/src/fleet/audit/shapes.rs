@@ -90,7 +90,7 @@ impl From<&Dispatch> for Json {
         };
         Self::object([
             ("action", Self::from(&dispatch.action)),
-            ("expires_at_ms", Self::from(dispatch.expires_wall_ms)),
+            ("expires_at_ms", Self::from(dispatch.expires_at_wall)),
             ("target", target),
         ])
     }

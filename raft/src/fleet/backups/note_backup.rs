@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
@@ -38,9 +39,9 @@ impl Command for NoteBackup {
 }
 
 impl Fleet {
-    /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
+    /// Returns the age of the last scheduled backup at the fleet time `fleet_time`. The age includes periods in which the
     /// cluster was stopped.
-    pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
-        (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_ms).ms_since(self.last_backup.taken_at))
+    pub fn backup_age_ms(&self, fleet_time: FleetTime) -> Option<u64> {
+        (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_time).ms_since(self.last_backup.taken_at))
     }
 }

@@ -10,6 +10,8 @@
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
+
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::dispatches::mark_deliveries::finished;
@@ -31,9 +33,9 @@ pub struct Restore {
     /// The log index of the backup.
     pub index: u64,
     /// The current wall time, for display.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     /// Wall time of the backup. The agents' sessions are assumed to have ended then.
-    pub backup_ms: u64,
+    pub backup_at: WallTime,
     /// The only node of the new cluster. The API tokens that other nodes created for themselves are removed.
     pub node: NodeId,
     /// The name of the backup, for the audit record.
@@ -73,13 +75,13 @@ impl Fleet {
         reset: impl FnOnce(&mut Self, &mut Context<'_>),
     ) -> Applied {
         let entry = Entry {
-            time_ms: self.meta.time_ms,
-            wall_ms: restore.wall_ms,
+            fleet_time: self.meta.fleet_time,
+            wall_time: restore.wall_time,
             origin: Origin { actor: actor.into(), request_id: "".into(), idempotency: None },
             proposal: Proposal::Initialize(Initialize { lineage: restore.lineage }),
         };
         let no_address: Arc<str> = "".into();
-        let mut cx = Context::new(restore.index, entry.time_ms, self.deadline_time(entry.time_ms), &entry);
+        let mut cx = Context::new(restore.index, entry.fleet_time, self.deadline_time(entry.fleet_time), &entry);
         cx.by_operator(&no_address);
         let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", to_json(self.meta.lineage))]);
@@ -90,7 +92,7 @@ impl Fleet {
         reset(self, &mut cx);
         self.remove_other_node_tokens(&mut cx, restore.node);
         self.end_invitations(&mut cx);
-        self.end_agent_sessions(&mut cx, restore.backup_ms);
+        self.end_agent_sessions(&mut cx, restore.backup_at);
         self.end_uncertain_deliveries(&mut cx);
         self.append_audit_record(&mut cx);
         cx.finish(Outcome::Done)
@@ -120,14 +122,15 @@ impl Fleet {
             [self.liveness.len(), self.leases.len(), self.peers.len(), self.join_tokens.len(), self.member_notes.len()];
         if lengths != [0; 5] || !self.cluster_head.is_default() || !self.log_progress.is_default() {
             let next_node = self.next_node_id().saturating_add(RESTORE_OFFSET);
-            self.cluster_head.set(cx, ClusterHead { next_node, floor_ms: 0, ..(*self.cluster_head).clone() });
+            self.cluster_head
+                .set(cx, ClusterHead { next_node, floor: FleetTime::ZERO, ..(*self.cluster_head).clone() });
         }
         self.clear_for_restore(cx);
     }
 
     /// Ends all sessions and clears the sequence numbers, because the agents may have sent further messages to the old
     /// cluster after the backup.
-    fn end_agent_sessions(&mut self, cx: &mut Context<'_>, backup_ms: u64) {
+    fn end_agent_sessions(&mut self, cx: &mut Context<'_>, backup_at: WallTime) {
         let uids: Vec<InstanceUid> = self.agent_records(None).map(|agent| agent.uid).collect();
         for uid in uids {
             let Some(agent) = self.agent_record(uid) else {
@@ -136,8 +139,8 @@ impl Fleet {
             let mut agent = (**agent).clone();
             let owner_died = Released {
                 reason: ReleaseReason::OwnerDied,
-                at_ms: cx.time_ms,
-                wall_ms: backup_ms,
+                at: cx.fleet_time,
+                wall_time: backup_at,
                 last_sequence: None,
             };
             if agent.session.take().is_some() {

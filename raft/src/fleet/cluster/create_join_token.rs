@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::audit::Json;
@@ -11,7 +12,6 @@ use crate::fleet::{Fleet, limit_reached};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::JoinToken;
-use crate::time::DeadlineTime;
 
 /// Creates a join token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,7 +29,7 @@ impl Command for Initialize {
         let meta = fleet.meta_mut();
         meta.lineage = lineage;
         meta.feature_level = meta.feature_level.max(FIRST_LEVEL);
-        meta.founded_ms = cx.wall_ms;
+        meta.founded_at = cx.wall_time;
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ impl Command for LeaderStart {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let grace_ms = self.grace_ms;
         let mut head = (*fleet.cluster_head).clone();
-        head.floor_ms = head.floor_ms.max(cx.time_ms.saturating_add(grace_ms));
+        head.floor = head.floor.max(cx.fleet_time + grace_ms);
         fleet.cluster_head.set(cx, head);
         Ok(())
     }

@@ -48,7 +48,7 @@ impl Fleet {
             return;
         };
         let name = self.node(node).map(|record| Arc::clone(&record.name));
-        let note = MemberNote::Removed { key, name: name.unwrap_or_default(), removed_ms: cx.wall_ms };
+        let note = MemberNote::Removed { key, name: name.unwrap_or_default(), removed_at: cx.wall_time };
         self.member_notes.put(cx, node, note);
     }
 

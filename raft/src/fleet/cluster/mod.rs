@@ -22,6 +22,8 @@ pub(crate) mod transfer_leader;
 
 use std::sync::Arc;
 
+use ampora_time::FleetTime;
+
 use super::Fleet;
 use super::context::Context;
 use crate::effect::Effect;
@@ -121,11 +123,7 @@ impl Fleet {
             self.liveness.remove(cx, &node);
             return;
         }
-        let renewed = Liveness {
-            ttl_ms: stored.ttl_ms,
-            expires_ms: cx.time_ms.saturating_add(stored.ttl_ms),
-            ..Liveness::UNSEEN
-        };
+        let renewed = Liveness { ttl_ms: stored.ttl_ms, expires_at: cx.fleet_time + stored.ttl_ms, ..Liveness::UNSEEN };
         self.put_liveness(cx, node, renewed);
     }
 
@@ -184,10 +182,10 @@ impl Fleet {
             let Some(lease) = self.lease(&name) else {
                 continue;
             };
-            if lease.not_before_ms == 0 {
+            if lease.not_before == FleetTime::ZERO {
                 let mut lease = (**lease).clone();
                 // Use at least 1, because 0 means that the lease is still held.
-                lease.not_before_ms = cx.time_ms.saturating_add(lease.lock_delay_ms).max(1);
+                lease.not_before = (cx.fleet_time + lease.lock_delay_ms).max(FleetTime::from_ms(1));
                 self.put_lease(cx, lease);
             }
         }

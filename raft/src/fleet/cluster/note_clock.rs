@@ -3,6 +3,7 @@
 //! Fleet time is the cluster's monotonic clock, which stops while there is no leader. Wall time continues, so the next
 //! leader can compare the two clocks to measure this downtime. Fleet time plus all downtime is called deadline time.
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
@@ -11,7 +12,6 @@ use crate::fleet::limits::DOWNTIME_MAX_MS;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::Downtime;
-use crate::time::DeadlineTime;
 
 /// Records how wall time relates to fleet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct NoteClock {
     /// Whether the leader was just elected. If so, the time without a leader is added to deadline time.
     pub begins: bool,
     /// The latest wall time that the clocks of a majority of voters have reached.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
 }
 
 impl Command for NoteClock {
@@ -32,13 +32,16 @@ impl Command for NoteClock {
         let previous = *fleet.downtime;
         let mut added_ms = 0;
         // Downtime is measured when a new leader begins its term, provided that a wall time was recorded before.
-        if self.begins && previous.wall_ms != 0 {
-            let wall_elapsed_ms = self.wall_ms.saturating_sub(previous.wall_ms);
-            let fleet_elapsed_ms = cx.time_ms.saturating_sub(previous.at_ms);
+        if self.begins && previous.wall_time != WallTime::ZERO {
+            let wall_elapsed_ms = self.wall_time.ms_since(previous.wall_time);
+            let fleet_elapsed_ms = cx.fleet_time.ms_since(previous.at);
             added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
         }
-        let downtime =
-            Downtime { total_ms: previous.total_ms.saturating_add(added_ms), wall_ms: self.wall_ms, at_ms: cx.time_ms };
+        let downtime = Downtime {
+            total_ms: previous.total_ms.saturating_add(added_ms),
+            wall_time: self.wall_time,
+            at: cx.fleet_time,
+        };
         fleet.downtime.set(cx, downtime);
         Ok(())
     }
@@ -46,8 +49,8 @@ impl Command for NoteClock {
 
 impl Fleet {
     /// Converts fleet time to deadline time, which determines when dispatches and tokens expire.
-    pub fn deadline_time(&self, fleet_ms: u64) -> DeadlineTime {
-        DeadlineTime::from_ms(fleet_ms) + self.downtime.total_ms
+    pub fn deadline_time(&self, fleet_time: FleetTime) -> DeadlineTime {
+        DeadlineTime::from_ms(fleet_time.as_ms()) + self.downtime.total_ms
     }
 
     /// The total time without a leader, and the most recently recorded pair of wall time and fleet time.

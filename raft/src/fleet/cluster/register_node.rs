@@ -50,7 +50,7 @@ impl Command for RegisterNode {
         }
         // A node that was draining shut down in an orderly way, so it does not count as lost.
         let liveness = fleet.liveness(self.node);
-        let was_lost = liveness.is_some_and(|lease| lease.lost_ms.is_some() && !lease.draining);
+        let was_lost = liveness.is_some_and(|lease| lease.lost_at.is_some() && !lease.draining);
         let epoch = Epoch(last_epoch.unwrap_or_default().0.saturating_add(1));
         let node = Node {
             id: self.node,
@@ -61,7 +61,7 @@ impl Command for RegisterNode {
             version: Arc::clone(&self.version),
             opamp_address: Arc::clone(&self.opamp_address),
             admin_address: Arc::clone(&self.admin_address),
-            registered_ms: cx.wall_ms,
+            registered_at: cx.wall_time,
         };
         fleet.put_node(cx, node);
         fleet.renew_liveness(cx, self.node);

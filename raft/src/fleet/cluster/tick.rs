@@ -50,7 +50,7 @@ impl Command for Tick {
         }
         fleet.create_missing_leases(cx, ttl_ms);
         // No node is marked dead during the grace period after an election.
-        if cx.time_ms >= fleet.cluster_head.floor_ms {
+        if cx.fleet_time >= fleet.cluster_head.floor {
             fleet.mark_expired_nodes_dead(cx);
         }
         Ok(TickResult { fenced })
@@ -61,12 +61,12 @@ impl Fleet {
     /// Renews a node's lease. The expiry never moves earlier, even if a new leader uses a shorter TTL.
     fn renew(&mut self, cx: &mut Context<'_>, node: NodeId, ttl_ms: u64) {
         let lease = self.liveness(node).filter(|lease| lease.ttl_ms > 0);
-        let until_ms = cx.time_ms.saturating_add(ttl_ms);
+        let until = cx.fleet_time + ttl_ms;
         let liveness = Liveness {
             ttl_ms,
-            expires_ms: lease.map_or(until_ms, |lease| lease.expires_ms.max(until_ms)),
+            expires_at: lease.map_or(until, |lease| lease.expires_at.max(until)),
             draining: self.is_draining(node),
-            lost_ms: None,
+            lost_at: None,
         };
         self.put_liveness(cx, node, liveness);
     }
@@ -87,7 +87,7 @@ impl Fleet {
     }
 
     fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
-        let expired = self.liveness.iter().filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
+        let expired = self.liveness.iter().filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_at <= cx.fleet_time);
         let expired: Vec<NodeId> = expired.map(|(node, _)| *node).collect();
         for id in expired {
             let live = self.nodes.get(&id).filter(|node| node.live);
@@ -111,7 +111,7 @@ impl Fleet {
         node.live = false;
         self.put_node(cx, node);
         let lease = self.liveness(id).map(|lease| **lease);
-        let liveness = Liveness { lost_ms: Some(cx.time_ms), ..lease.unwrap_or(Liveness::UNSEEN) };
+        let liveness = Liveness { lost_at: Some(cx.fleet_time), ..lease.unwrap_or(Liveness::UNSEEN) };
         self.put_liveness(cx, id, liveness);
         cx.effect(Effect::NodeChanged { node: id });
     }

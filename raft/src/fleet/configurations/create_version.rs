@@ -69,7 +69,7 @@ impl Command for CreateVersion {
             hash: self.hash,
             files: self.files.clone(),
             comment: Arc::clone(&self.comment),
-            created_ms: cx.wall_ms,
+            created_at: cx.wall_time,
             created_by: Arc::clone(cx.actor),
         });
         if encoded_bytes(&(&configuration.versions, &version)) > VERSION_LIST_BYTES_MAX {

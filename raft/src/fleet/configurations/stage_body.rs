@@ -48,7 +48,7 @@ impl Command for StageBody {
                 present: 0,
                 size: 0,
                 references: 0,
-                staged_ms: cx.wall_ms,
+                staged_at: cx.wall_time,
                 staged_index: cx.index,
             },
         };

@@ -52,7 +52,7 @@ impl Command for CreateDispatch {
         let state = match &self.target {
             Target::Agent(_) => DispatchState::Active,
             Target::Bulk(bulk) if bulk.eligible == 0 => {
-                DispatchState::Done { finished_ms: cx.wall_ms, finished_at_ms: cx.time_ms }
+                DispatchState::Done { finished_at: cx.wall_time, finished_at_fleet: cx.fleet_time }
             }
             Target::Selector(_) | Target::Bulk(_) => DispatchState::Expanding { cursor: None },
         };
@@ -61,10 +61,10 @@ impl Command for CreateDispatch {
             action: self.action.clone(),
             target: self.target.clone(),
             requires: self.requires,
-            created_ms: cx.wall_ms,
+            created_at: cx.wall_time,
             created_by: Arc::clone(cx.actor),
             expires_at: cx.deadline_time + ttl_ms,
-            expires_wall_ms: cx.wall_ms.saturating_add(ttl_ms),
+            expires_at_wall: cx.wall_time + ttl_ms,
             state,
             counts: Counts::default(),
         };
@@ -157,10 +157,10 @@ pub(in crate::fleet) fn new_delivery(
         dispatch,
         agent,
         state,
-        queued_ms: cx.wall_ms,
-        sent_ms: None,
-        sent_at_ms: None,
-        finished_ms: finished.then_some(cx.wall_ms),
+        queued_at: cx.wall_time,
+        sent_at: None,
+        sent_at_fleet: None,
+        finished_at: finished.then_some(cx.wall_time),
         sent_by: None,
         sent_hash: None,
     }

@@ -139,8 +139,8 @@ impl Fleet {
 fn sent(delivery: &Delivery, cx: &Context<'_>, sender: (NodeId, Epoch, Fence), hash: Option<ConfigHash>) -> Delivery {
     Delivery {
         state: DeliveryState::Sent,
-        sent_ms: Some(cx.wall_ms),
-        sent_at_ms: Some(cx.time_ms),
+        sent_at: Some(cx.wall_time),
+        sent_at_fleet: Some(cx.fleet_time),
         sent_by: Some(sender),
         sent_hash: hash,
         ..delivery.clone()
@@ -149,7 +149,7 @@ fn sent(delivery: &Delivery, cx: &Context<'_>, sender: (NodeId, Epoch, Fence), h
 
 /// Returns a copy of the delivery in the given final state.
 pub(in crate::fleet) fn finished(delivery: &Delivery, cx: &Context<'_>, state: DeliveryState) -> Delivery {
-    Delivery { state, finished_ms: Some(cx.wall_ms), ..delivery.clone() }
+    Delivery { state, finished_at: Some(cx.wall_time), ..delivery.clone() }
 }
 
 /// Returns the state `Failed`, with the error text truncated to the size limit.

@@ -96,7 +96,7 @@ impl Command for MoveDispatch {
                 if batches_ahead == Some(1) {
                     let new_progress = BulkProgress {
                         batch: *batch,
-                        opened_at_ms: cx.time_ms,
+                        opened_at: cx.fleet_time,
                         unhealthy: unhealthy.to_vec(),
                         stopped: None,
                     };

@@ -116,7 +116,7 @@ impl Fleet {
             pace: pace.filter(is_pace_honored).unwrap_or_default(),
             is_staged,
             restarts_rollout: old.is_some_and(|old| old.selector != selector || Some(old.priority) != priority),
-            now_ms: (cx.time_ms, cx.wall_ms),
+            now: (cx.fleet_time, cx.wall_time),
         };
         let mut rollout = self.rollout_of(&request.name);
         let assignment = match (assignment, &desired.version) {
@@ -132,7 +132,7 @@ impl Fleet {
             variables: self.variables(&request.name).clone(),
             renderings: Vec::new(),
             revision: old.map_or(cx.index, |group| group.revision),
-            changed_ms: old.map_or(cx.wall_ms, |group| group.changed_ms),
+            changed_at: old.map_or(cx.wall_time, |group| group.changed_at),
             changed_by: old.map_or(cx.actor, |group| &group.changed_by).clone(),
         };
         self.update_variables(&mut group, &rollout, rendered);
@@ -142,7 +142,7 @@ impl Fleet {
             return Ok(StoredGroup::new(old, created));
         }
         group.revision = cx.index;
-        group.changed_ms = cx.wall_ms;
+        group.changed_at = cx.wall_time;
         group.changed_by = Arc::clone(cx.actor);
         let group = Arc::new(group);
         self.audit_put_group(cx, &group);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::{Context, check_length};
@@ -52,7 +53,7 @@ impl Command for AcquireLease {
             }
             // The node itself held the lease in an earlier epoch. That epoch is over, so there is no need to wait.
             Some(lease) if lease.node == node => {}
-            Some(lease) if fleet.is_lease_held(lease) || cx.time_ms < lease.not_before_ms => {
+            Some(lease) if fleet.is_lease_held(lease) || cx.fleet_time < lease.not_before => {
                 return Err(Rejection::LeaseBusy { node: lease.node, fence: lease.fence });
             }
             Some(_) => {}
@@ -63,8 +64,8 @@ impl Command for AcquireLease {
             node,
             epoch,
             fence,
-            not_before_ms: 0,
-            acquired_ms: cx.time_ms,
+            not_before: FleetTime::ZERO,
+            acquired_at: cx.fleet_time,
             lock_delay_ms,
         };
         fleet.put_lease(cx, lease);

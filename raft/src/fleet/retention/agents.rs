@@ -39,7 +39,7 @@ impl Fleet {
                 continue;
             };
             let retention_ms = if is_bare(&agent) { bare_after_ms } else { after_ms };
-            if !has_elapsed(released.at_ms, retention_ms, cx.time_ms) {
+            if !has_elapsed(released.at, retention_ms, cx.fleet_time) {
                 continue;
             }
             if !self.forget(cx, *uid) {
@@ -56,8 +56,8 @@ impl Fleet {
         agent.session = None;
         agent.released = Some(Box::new(Released {
             reason: ReleaseReason::OwnerDied,
-            at_ms: cx.time_ms,
-            wall_ms: cx.wall_ms,
+            at: cx.fleet_time,
+            wall_time: cx.wall_time,
             last_sequence: None,
         }));
         let uid = agent.uid;

@@ -1,6 +1,8 @@
 //! Removes finished dispatches (operators' instructions to agents) and their per-agent deliveries when their retention
 //! period ends. A large dispatch is removed over several log entries.
 
+use ampora_time::FleetTime;
+
 use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::{DISPATCH_KEPT_MS, DISPATCHES_STEP};
@@ -21,7 +23,7 @@ impl Fleet {
         let mut count = 0;
         for id in dispatches {
             let stored = self.dispatches.get(id);
-            if !stored.is_some_and(|dispatch| is_past_retention(dispatch, cx.time_ms)) {
+            if !stored.is_some_and(|dispatch| is_past_retention(dispatch, cx.fleet_time)) {
                 continue;
             }
             while cx.rows_left() > 0 {
@@ -42,9 +44,9 @@ impl Fleet {
 }
 
 /// Returns `true` if a dispatch has reached the end of its retention.
-pub fn is_past_retention(dispatch: &Dispatch, now_ms: u64) -> bool {
+pub fn is_past_retention(dispatch: &Dispatch, now: FleetTime) -> bool {
     match dispatch.state {
-        DispatchState::Done { finished_at_ms, .. } => has_elapsed(finished_at_ms, DISPATCH_KEPT_MS, now_ms),
+        DispatchState::Done { finished_at_fleet, .. } => has_elapsed(finished_at_fleet, DISPATCH_KEPT_MS, now),
         DispatchState::Expanding { .. } | DispatchState::Active => false,
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 pub use agents::is_bare;
 pub(super) use agents::never_configured;
+use ampora_time::FleetTime;
 pub use dispatches::is_past_retention;
 use serde::{Deserialize, Serialize};
 
@@ -83,7 +84,7 @@ impl Command for Retention {
 impl Fleet {
     fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Removal {
         let mut count = 0;
-        while self.oldest_key_ms().is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms)) {
+        while self.oldest_key_at().is_some_and(|at| has_elapsed(at, KEY_KEPT_MS, cx.fleet_time)) {
             if count == EXPIRED_KEYS_MAX {
                 return Removal { count, more: true };
             }
@@ -111,9 +112,9 @@ impl Fleet {
     }
 
     /// Returns the fleet time at which the oldest idempotency key was stored.
-    pub fn oldest_key_ms(&self) -> Option<u64> {
+    pub fn oldest_key_at(&self) -> Option<FleetTime> {
         let (_, key) = first(&self.derived.idempotency_order)?;
-        self.idempotency_keys.get(&key).map(|row| row.at_ms)
+        self.idempotency_keys.get(&key).map(|row| row.at)
     }
 
     /// The log index of the oldest uploaded body that no version uses.
@@ -122,7 +123,7 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if at least `duration_ms` have passed since `at_ms`.
-fn has_elapsed(at_ms: u64, duration_ms: u64, now_ms: u64) -> bool {
-    at_ms.saturating_add(duration_ms) <= now_ms
+/// Returns `true` if at least `duration_ms` have passed since `at`.
+fn has_elapsed(at: FleetTime, duration_ms: u64, now: FleetTime) -> bool {
+    at + duration_ms <= now
 }

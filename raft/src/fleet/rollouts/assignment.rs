@@ -3,6 +3,8 @@
 //! Unless the new version is already assigned, it is given to all members at once, rolled out gradually, or held in
 //! quarantine because it failed before.
 
+use ampora_time::{FleetTime, WallTime};
+
 use crate::fleet::Fleet;
 use crate::records::{Assignment, Candidate, Pace, Rollout, VersionRef};
 
@@ -16,8 +18,8 @@ pub(in crate::fleet) struct DesiredAssignment {
     pub(in crate::fleet) is_staged: bool,
     /// Whether the rollout starts again because the members of the group changed.
     pub(in crate::fleet) restarts_rollout: bool,
-    /// The current time, as `(fleet time, wall time)`.
-    pub(in crate::fleet) now_ms: (u64, u64),
+    /// The current time.
+    pub(in crate::fleet) now: (FleetTime, WallTime),
 }
 
 /// Returns the assignment that replaces `old`, and updates `rollout` to match.
@@ -53,8 +55,8 @@ pub(in crate::fleet) fn plan_assignment(
     match desired.pace {
         Pace::AllAtOnce if !desired.is_staged => {
             let mut candidate = candidate.unwrap_or_else(|| Candidate::new(version.hash));
-            (candidate.opened_at_ms, candidate.opened_ms) = desired.now_ms;
-            candidate.settled_at_ms = Some(desired.now_ms.0);
+            (candidate.opened_at_fleet, candidate.opened_at) = desired.now;
+            candidate.settled_at = Some(desired.now.0);
             rollout.candidate = Some(candidate);
             rollout.previous = settled.or(rollout.previous.take());
             Some(Assignment { settled: Some(version), next: None, threshold: 0 })

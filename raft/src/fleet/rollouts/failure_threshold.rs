@@ -69,7 +69,7 @@ impl Fleet {
         };
         let plan = open.staged_plan()?;
         // A rollout cannot be paused if a gate has already stopped it, or if its version has settled.
-        let cannot_pause = open.gate.is_some() || candidate.settled_at_ms.is_some();
+        let cannot_pause = open.gate.is_some() || candidate.settled_at.is_some();
         if plan.on_gate == GateAction::Pause && cannot_pause {
             return None;
         }
@@ -142,6 +142,6 @@ impl Fleet {
 
 /// The number of votes needed to quarantine a version in a group with this number of connected members.
 fn votes_needed(rules: RolloutRules, candidate: &Candidate, members: u32) -> usize {
-    let share = candidate.settled_at_ms.map_or(0, |_| members.div_ceil(SETTLED_FAILURES_DIVISOR));
+    let share = candidate.settled_at.map_or(0, |_| members.div_ceil(SETTLED_FAILURES_DIVISOR));
     (rules.quarantine_failures.max(share) as usize).clamp(1, FAILURES_MAX)
 }

@@ -62,7 +62,7 @@ impl Fleet {
         group: Group,
     ) -> Arc<Group> {
         let group =
-            Arc::new(Group { revision: cx.index, changed_ms: cx.wall_ms, changed_by: Arc::clone(cx.actor), ..group });
+            Arc::new(Group { revision: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group });
         cx.audit(action, &group.name, Json::from(before), Json::from(&*group));
         self.put_group_record(cx, Arc::clone(&group));
         group

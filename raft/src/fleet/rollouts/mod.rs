@@ -73,7 +73,7 @@ impl Fleet {
     pub(super) fn are_offers_stopped(&self, group: &str) -> bool {
         self.open_rollout(group).is_some_and(|open| {
             let is_paused = open.state == RolloutState::Paused && !mutants::is_active(Mutant::PauseIgnored);
-            is_paused || open.held_until_ms.is_some()
+            is_paused || open.held_until.is_some()
         })
     }
 
@@ -179,16 +179,16 @@ impl Fleet {
             to,
             plan,
             started_by: Arc::clone(cx.actor),
-            started_ms: cx.wall_ms,
+            started_at: cx.wall_time,
             state: RolloutState::Running,
             reason: "".into(),
-            changed_ms: cx.wall_ms,
-            changed_at_ms: cx.time_ms,
+            changed_at: cx.wall_time,
+            changed_at_fleet: cx.fleet_time,
             counts: RolloutCounts::default(),
             failures: Vec::new(),
             first_batch: Vec::new(),
             stages: Vec::new(),
-            held_until_ms: None,
+            held_until: None,
             gate: None,
             inherits_offers: false,
         }
@@ -242,8 +242,8 @@ impl Fleet {
         let mut record = RolloutRecord {
             state,
             reason: reason[..end].into(),
-            changed_ms: cx.wall_ms,
-            changed_at_ms: cx.time_ms,
+            changed_at: cx.wall_time,
+            changed_at_fleet: cx.fleet_time,
             ..current.clone()
         };
         // During a pause, some agents of the current stage may not get the version. The stage must then soak again.
@@ -268,11 +268,11 @@ impl Fleet {
                 .rollout_records
                 .iter()
                 .find(|(_, record)| !record.is_open())
-                .map(|(id, record)| (*id, record.changed_at_ms));
-            let Some((id, ended_ms)) = oldest else {
+                .map(|(id, record)| (*id, record.changed_at_fleet));
+            let Some((id, ended_at)) = oldest else {
                 return;
             };
-            let is_within_retention = ended_ms.saturating_add(ROLLOUT_KEPT_MS) > cx.time_ms;
+            let is_within_retention = ended_at + ROLLOUT_KEPT_MS > cx.fleet_time;
             if is_within_retention && self.rollout_records.len() <= ROLLOUT_RECORDS_MAX {
                 return;
             }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
@@ -69,7 +70,7 @@ pub enum StageMove {
     /// Ends the soak time. The stage closes, or waits for an operator.
     EndSoak,
     /// Stops offers until this wall time, or allows them again.
-    Hold(Option<u64>),
+    Hold(Option<WallTime>),
     /// Makes the current stage wait for answers again, because some of its agents have not been sent the version.
     Reopen,
 }
@@ -90,7 +91,7 @@ impl Command for MoveRollout {
         let mut rollout = (**rollout).clone();
         let next_hash = assignment.next.as_ref().map(|next| next.hash);
         let candidate = rollout.candidate.as_mut().ok_or_else(stale)?;
-        let is_in_progress = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next_hash;
+        let is_in_progress = candidate.settled_at.is_none() && Some(candidate.hash) == next_hash;
         if let RolloutMove::Count { unhealthy, members } = &self.to {
             return fleet.count_unhealthy_agents(cx, &group, rollout, unhealthy, *members);
         }
@@ -116,11 +117,11 @@ impl Command for MoveRollout {
                 if threshold < assignment.threshold {
                     return Err(stale());
                 }
-                candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
+                candidate.open_batch(assignment.threshold, size, (cx.fleet_time, cx.wall_time));
                 Assignment { threshold, ..assignment.clone() }
             }
             RolloutMove::Settle => {
-                candidate.settled_at_ms = Some(cx.time_ms);
+                candidate.settled_at = Some(cx.fleet_time);
                 rollout.previous = assignment.settled.clone().or(rollout.previous.take());
                 Assignment { settled: assignment.next.clone(), next: None, threshold: 0 }
             }
@@ -160,8 +161,8 @@ impl Fleet {
         let open = self.open_rollout_to(group, candidate.hash);
         let open = open.ok_or_else(|| Rejection::StaleRollout(Arc::clone(group)))?;
         if candidate.size == 0 || agents.iter().any(|uid| !open.first_batch.contains(uid)) {
-            candidate.opened_at_ms = cx.time_ms;
-            candidate.opened_ms = cx.wall_ms;
+            candidate.opened_at_fleet = cx.fleet_time;
+            candidate.opened_at = cx.wall_time;
         }
         let mut first_batch = agents.to_vec();
         first_batch.sort_unstable();

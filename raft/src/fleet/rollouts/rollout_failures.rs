@@ -61,15 +61,14 @@ impl Fleet {
         let Some(candidate) = rollout.candidate.as_mut().filter(|candidate| candidate.hash == hash) else {
             return;
         };
-        let is_too_late = candidate
-            .settled_at_ms
-            .is_some_and(|settled_at_ms| cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms));
+        let is_too_late =
+            candidate.settled_at.is_some_and(|settled_at| cx.fleet_time > settled_at + rules.confirm_timeout_ms);
         if is_too_late || !self.should_count_failure(&group, candidate, uid) || cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
         candidate.failed.push(uid);
         self.add_failure(cx, &group.name, &failure.to_counted(uid));
-        if candidate.settled_at_ms.is_none()
+        if candidate.settled_at.is_none()
             && let Some(gate) = self.exceeded_gate(&group, candidate, 0)
         {
             self.stop_at_gate(cx, &group, &mut rollout, gate, &failure.text);
@@ -273,7 +272,7 @@ impl Fleet {
             after: Json::object([("group", Json::from(&new_group)), ("reason", Json::from(&reason))]),
         };
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
-        rollout.quarantined.push(Quarantined { version, reason: Arc::clone(&reason), failures, since_ms: cx.wall_ms });
+        rollout.quarantined.push(Quarantined { version, reason: Arc::clone(&reason), failures, since: cx.wall_time });
         let new_group = Arc::new(new_group);
         self.put_group_record(cx, Arc::clone(&new_group));
         self.start_rollback(cx, &new_group, candidate.hash, &reason);

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
+
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::limits::STAGE_NAMED_MAX;
@@ -43,17 +45,17 @@ impl Fleet {
             StageMove::Open { threshold, agents, ref named } => {
                 let stage = planned_stages.get(stored.stages.len()).filter(|_| stored.is_between_stages())?;
                 let size = candidate.size.saturating_add(agents);
-                candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
+                candidate.open_batch(assignment.threshold, size, (cx.fleet_time, cx.wall_time));
                 // The proposed threshold only applies to a stage that is defined by a percentage.
                 let threshold = stage.percent().map_or(0, |_| threshold);
                 assignment.threshold = assignment.threshold.max(threshold).max(FIRST_BATCH_THRESHOLD);
                 record.stages.push(OpenedStage {
                     threshold: assignment.threshold,
                     named: named.clone(),
-                    opened_ms: cx.wall_ms,
+                    opened_at: cx.wall_time,
                     counts: RolloutCounts { agents, ..RolloutCounts::default() },
-                    counted_since_at_ms: cx.time_ms,
-                    counted_since_ms: cx.wall_ms,
+                    counted_since_fleet: cx.fleet_time,
+                    counted_since: cx.wall_time,
                     may_reopen: true,
                     ..OpenedStage::default()
                 });
@@ -61,20 +63,20 @@ impl Fleet {
             }
             StageMove::Soak => {
                 let stage = record.stages.last_mut().filter(|stage| stage.state == StageState::Running)?;
-                stage.state = StageState::Soaking { since_at_ms: cx.time_ms };
+                stage.state = StageState::Soaking { since: cx.fleet_time };
             }
             StageMove::EndSoak => {
                 let (stage, plan) = record.stages.iter_mut().zip(planned_stages).next_back()?;
                 stage.state = match stage.state {
                     StageState::Soaking { .. } if plan.is_manual => StageState::Waiting,
-                    StageState::Soaking { .. } => StageState::Closed { closed_ms: cx.wall_ms },
+                    StageState::Soaking { .. } => StageState::Closed { closed_at: cx.wall_time },
                     StageState::Running | StageState::Waiting | StageState::Closed { .. } => {
                         return None;
                     }
                 };
             }
             StageMove::Reopen => reopen(record.stages.last_mut()?)?,
-            StageMove::Hold(until_ms) => set_held_until(cx, &mut record, candidate, until_ms),
+            StageMove::Hold(until) => set_held_until(cx, &mut record, candidate, until),
         }
         self.put_rollout_record(cx, record);
         Some(assignment)
@@ -91,16 +93,16 @@ fn reopen(stage: &mut OpenedStage) -> Option<()> {
     std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }
 
-/// Suspends offers until `until_ms`, or resumes them if it is `None`.
+/// Suspends offers until `until`, or resumes them if it is `None`.
 ///
 /// When offers resume, the time limit for confirming the version restarts. Bad health that began while offers were
 /// suspended does not count as a failure.
-fn set_held_until(cx: &Context<'_>, record: &mut RolloutRecord, candidate: &mut Candidate, until_ms: Option<u64>) {
-    record.held_until_ms = until_ms;
-    if until_ms.is_none() && !record.stages.is_empty() {
-        (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
+fn set_held_until(cx: &Context<'_>, record: &mut RolloutRecord, candidate: &mut Candidate, until: Option<WallTime>) {
+    record.held_until = until;
+    if until.is_none() && !record.stages.is_empty() {
+        (candidate.opened_at_fleet, candidate.opened_at) = (cx.fleet_time, cx.wall_time);
         for stage in &mut record.stages {
-            stage.counted_since_ms = cx.wall_ms;
+            stage.counted_since = cx.wall_time;
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
@@ -27,7 +28,7 @@ pub struct StartRollout {
     /// The plan; `None` for the default plan of the group's pace.
     pub plan: Option<Arc<StagedPlan>>,
     /// Wall time at which the plan's schedule first allows offers; `None` if it allows them now.
-    pub held_until_ms: Option<u64>,
+    pub held_until: Option<WallTime>,
     /// The open rollout that this one is allowed to replace.
     pub replaces: Option<RolloutId>,
 }
@@ -81,7 +82,7 @@ impl Fleet {
             pace: stored.pace,
             is_staged: request.plan.is_some(),
             restarts_rollout: false,
-            now_ms: (cx.time_ms, cx.wall_ms),
+            now: (cx.fleet_time, cx.wall_time),
         };
         let mut rollout = self.rollout_of(name);
         let mut group =
@@ -95,7 +96,7 @@ impl Fleet {
         record.inherits_offers = inherits_offers;
         if let Some(plan) = &request.plan {
             record.plan = RolloutPlan::Staged(Arc::clone(plan));
-            record.held_until_ms = request.held_until_ms;
+            record.held_until = request.held_until;
         }
         audit_rollout(cx, "rollout.start", &record);
         let record = self.put_rollout_record(cx, record);

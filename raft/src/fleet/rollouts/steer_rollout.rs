@@ -119,7 +119,7 @@ impl Fleet {
             }
             candidate.failed.clear();
             if candidate.size > 0 || !stored.stages.is_empty() {
-                (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
+                (candidate.opened_at_fleet, candidate.opened_at) = (cx.fleet_time, cx.wall_time);
             }
         }
         self.put_rollout(cx, rollout);
@@ -127,7 +127,7 @@ impl Fleet {
         for stage in &mut resumed.stages {
             stage.counted = PerGate::default();
             stage.counted_agents.clear();
-            (stage.counted_since_at_ms, stage.counted_since_ms) = (cx.time_ms, cx.wall_ms);
+            (stage.counted_since_fleet, stage.counted_since) = (cx.fleet_time, cx.wall_time);
         }
         if stored.staged_plan().is_none() {
             // Slow start retries the failed agents. Without this reset, they would be counted twice.
@@ -165,11 +165,11 @@ impl Fleet {
         match record.stages.last_mut() {
             Some(stage) if !stored.is_between_stages() => {
                 stage.may_reopen = false;
-                stage.state = StageState::Closed { closed_ms: cx.wall_ms }
+                stage.state = StageState::Closed { closed_at: cx.wall_time }
             }
-            None if plan.start_ms.is_some() => {
-                Arc::make_mut(plan).start_ms = None;
-                record.held_until_ms.take_if(|_| plan.window.is_none());
+            None if plan.start_at.is_some() => {
+                Arc::make_mut(plan).start_at = None;
+                record.held_until.take_if(|_| plan.window.is_none());
             }
             Some(_) | None => return Ok(stored),
         }
@@ -185,7 +185,7 @@ impl Fleet {
         let awaits_first_batch =
             assignment.is_some_and(|assignment| assignment.next.is_some() && assignment.threshold == 0);
         // Agents without a configuration get a group's first version before any batch opens.
-        let offers_first_version = record.from.is_none() && record.held_until_ms.is_none();
+        let offers_first_version = record.from.is_none() && record.held_until.is_none();
         !awaits_first_batch || offers_first_version || record.inherits_offers || !record.first_batch.is_empty()
     }
 

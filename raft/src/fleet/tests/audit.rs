@@ -1,5 +1,7 @@
 //! Tests which changes by operators write an audit record, and what the record contains.
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
+
 use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
@@ -7,7 +9,6 @@ use crate::outcome::Rejection;
 use crate::proposal::{DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
-use crate::time::DeadlineTime;
 
 /// Returns the audit record of an entry.
 fn written_record(applied: &Applied) -> Option<Arc<AuditRecord>> {
@@ -38,7 +39,7 @@ fn put_group(priority: i32) -> Proposal {
 
 #[test]
 fn a_record_contains_actor_address_action_and_both_states() {
-    let mut log = Log { time_ms: 9, ..Log::default() };
+    let mut log = Log { fleet_time: FleetTime::from_ms(9), ..Log::default() };
     let created = written_record(&apply_as_operator(&mut log, put_group(5))).unwrap();
     let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
     let group_json = |priority: i32, revision: u64| {
@@ -50,7 +51,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
     let mut expected = AuditRecord {
         seq: 2,
         index: 2,
-        at_ms: 1_000_009,
+        at: WallTime::from_ms(1_000_009),
         deadline_time: DeadlineTime::from_ms(9),
         actor: "somebody".into(),
         from: "192.0.2.7".into(),
@@ -98,7 +99,7 @@ fn the_digest_of_a_record_never_changes() {
     let record = AuditRecord {
         seq: 3,
         index: 14,
-        at_ms: 1_700_000_000_000,
+        at: WallTime::from_ms(1_700_000_000_000),
         deadline_time: DeadlineTime::from_ms(159),
         actor: "ann".into(),
         from: "192.0.2.7".into(),
@@ -123,11 +124,11 @@ fn entries_without_effect_leave_no_record() {
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     let proposal = put_group(6).by_operator("".into());
-    let first = log.apply_entry(stamped(0, Some(key("k", 1)), proposal.clone()));
+    let first = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 1)), proposal.clone()));
     assert!(written_record(&first).is_some());
-    let repeated = log.apply_entry(stamped(0, Some(key("k", 1)), proposal.clone()));
+    let repeated = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 1)), proposal.clone()));
     assert_eq!((repeated.outcome, repeated.puts.len()), (first.outcome, 0));
-    let other = log.apply_entry(stamped(0, Some(key("k", 2)), proposal));
+    let other = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 2)), proposal));
     assert_eq!(other.outcome, Outcome::Rejected(Rejection::KeyReused));
     assert_eq!(log.fleet.audit().last, 2);
 }
@@ -155,9 +156,9 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         name: "ann".into(),
         role: Role::Operator,
         hash: [0xab; 32],
-        created_ms: 1,
+        created_at: WallTime::from_ms(1),
         expires_at: Some(DeadlineTime::from_ms(2)),
-        expires_wall_ms: None,
+        expires_at_wall: None,
         created_by: None,
     };
     let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();

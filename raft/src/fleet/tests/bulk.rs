@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ampora_time::WallTime;
 use proptest::prelude::Strategy;
 
 use super::*;
@@ -85,8 +86,8 @@ impl BulkRestart {
 
     /// Applies the planner's next step, if there is one. Returns the delay before that step in milliseconds.
     fn step(&mut self) -> Option<u64> {
-        let plan = plan(&self.log.fleet, self.dispatch_record(), self.log.time_ms)?;
-        self.log.time_ms += plan.after_ms;
+        let plan = plan(&self.log.fleet, self.dispatch_record(), self.log.fleet_time)?;
+        self.log.fleet_time += plan.after_ms;
         for to in plan.moves {
             assert!(matches!(self.apply(to), Outcome::Deliveries { .. }));
         }
@@ -115,7 +116,7 @@ impl BulkRestart {
             precedes_offer: false,
             status: "".into(),
             last_error: "".into(),
-            since_ms: 0,
+            since: WallTime::ZERO,
             body: None,
         });
         self.log.apply_batch(vec![report(n, AgentUpdate { health, ..AgentUpdate::default() })]);
@@ -127,7 +128,7 @@ impl BulkRestart {
     }
 
     fn pass_confirm_timeout(&mut self) {
-        self.log.time_ms += self.log.fleet.rollout_rules().confirm_timeout_ms;
+        self.log.fleet_time += self.log.fleet.rollout_rules().confirm_timeout_ms;
     }
 }
 

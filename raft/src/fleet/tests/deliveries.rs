@@ -141,12 +141,12 @@ fn after_the_deadline_queued_deliveries_expire_and_are_not_sent() {
     };
     let (first, second) = (create_expiring(&mut log), create_expiring(&mut log));
     assert!(log.mark(second, 1, sent(fence)));
-    log.time_ms += EXPIRY_MIN_MS - 1;
+    log.fleet_time += EXPIRY_MIN_MS - 1;
     let early = log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 100 }));
     assert!(matches!(early, Outcome::Deliveries { taken, more: false } if taken.is_empty()));
-    log.time_ms += 1;
+    log.fleet_time += 1;
     assert!(!log.mark(first, 1, sent(fence)), "its deadline has passed");
-    log.time_ms -= EXPIRY_MIN_MS;
+    log.fleet_time -= EXPIRY_MIN_MS;
     let expired = log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 100 }));
     assert!(
         matches!(expired, Outcome::Deliveries { taken, more: false } if taken == [0]),

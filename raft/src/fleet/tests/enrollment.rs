@@ -1,5 +1,7 @@
 //! Tests how agents enroll with a token, which binds their UID to that token, and how tokens expire or are revoked.
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
+
 use super::labels::set_labels;
 use super::*;
 use crate::effect::Effect;
@@ -10,7 +12,6 @@ use crate::proposal::{
     CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize, SweepTokens,
 };
 use crate::records::{EnrollmentToken, Role, Token};
-use crate::time::DeadlineTime;
 
 const LIMITS: EnrollmentLimits = EnrollmentLimits { agents: 250_000, per_token: None };
 
@@ -26,9 +27,9 @@ fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentT
         hash: [id.as_bytes()[0]; 32],
         uses,
         expires_at: expires_at_ms.map(DeadlineTime::from_ms),
-        expires_wall_ms: None,
+        expires_at_wall: None,
         labels: labels(&[("env", id)]),
-        created_ms: 1,
+        created_at: WallTime::from_ms(1),
         created_by: "".into(),
     }
 }
@@ -79,7 +80,7 @@ fn an_expired_token_only_rejects_new_agents() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, Some(1_000)));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
-    log.time_ms = 1_000;
+    log.fleet_time = FleetTime::from_ms(1_000);
     assert_eq!(log.try_enroll(2, "a"), refused(EnrollmentRefusal::Expired));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
 }
@@ -121,8 +122,8 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     log.add_enrollment_token(token("b", None, None));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
-    let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
-    let mut cx = crate::fleet::context::Context::new(99, 0, DeadlineTime::from_ms(0), &entry);
+    let entry = stamped(FleetTime::ZERO, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
+    let mut cx = crate::fleet::context::Context::new(99, FleetTime::ZERO, DeadlineTime::from_ms(0), &entry);
     for n in [1, 2] {
         log.fleet.remove_agent(&mut cx, uid(n));
     }
@@ -206,9 +207,9 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             name: id.into(),
             role,
             hash: [id.as_bytes()[0]; 32],
-            created_ms: 5,
+            created_at: WallTime::from_ms(5),
             expires_at: expires_at_ms.map(DeadlineTime::from_ms),
-            expires_wall_ms: None,
+            expires_at_wall: None,
             created_by: None,
         },
     })
@@ -227,7 +228,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     let delete = |id: &str| Proposal::DeleteToken(DeleteToken { id: id.into() });
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken), "token b expires soon");
-    log.time_ms = 100;
+    log.fleet_time = FleetTime::from_ms(100);
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
     assert_eq!(log.fleet.token_with_id("v").unwrap().created_by.as_deref(), Some("somebody"));
@@ -258,8 +259,8 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     let mut record = (**log.fleet.agent_record(uid(1)).unwrap()).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
-    let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
-    let mut cx = crate::fleet::context::Context::new(99, 0, DeadlineTime::from_ms(0), &entry);
+    let entry = stamped(FleetTime::ZERO, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
+    let mut cx = crate::fleet::context::Context::new(99, FleetTime::ZERO, DeadlineTime::from_ms(0), &entry);
     log.fleet.put_agent(&mut cx, record);
     log.revoke("a");
     assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);

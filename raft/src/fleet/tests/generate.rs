@@ -5,6 +5,7 @@
 
 mod cluster;
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -21,7 +22,6 @@ use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
     PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Token,
 };
-use crate::time::DeadlineTime;
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
 fn number() -> impl Strategy<Value = u64> {
@@ -63,7 +63,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         precedes_offer: false,
         last_error: status.clone(),
         status,
-        since_ms: 7,
+        since: WallTime::from_ms(7),
         body: None,
     });
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
@@ -284,7 +284,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at: expires_at.map(DeadlineTime::from_ms), expires_wall_ms: None, created_by: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None },
             })
         ),
     ]
@@ -324,7 +324,7 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at: expires_at.map(DeadlineTime::from_ms), expires_wall_ms: None, created_by: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
@@ -341,9 +341,9 @@ fn tokens() -> impl Strategy<Value = Proposal> {
                     id: id.into(),
                     name: "edge".into(),
                     uses, expires_at: expires_at.map(DeadlineTime::from_ms),
-                    expires_wall_ms: None,
+                    expires_at_wall: None,
                     labels,
-                    created_ms: 5,
+                    created_at: WallTime::from_ms(5),
                     created_by: "".into(),
                 },
             })
@@ -377,6 +377,6 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
             ProposerKind::System => roll < 8,
         };
         let proposal = if is_by_operator { proposal.by_operator("192.0.2.7".into()) } else { proposal };
-        stamped(time_ms / 2, idempotency, proposal)
+        stamped(FleetTime::from_ms(time_ms / 2), idempotency, proposal)
     })
 }

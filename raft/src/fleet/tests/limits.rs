@@ -1,5 +1,7 @@
 //! Tests the limits on the size of a log entry and on the rows that it changes, and tests idempotency keys.
 
+use ampora_time::FleetTime;
+
 use super::*;
 use crate::fleet::limits::{
     BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX, MARKS_MAX, OPS_MAX,
@@ -149,20 +151,20 @@ fn an_idempotency_key_replays_its_outcome_and_rejects_other_requests() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
     let restart_request = || dispatch(Target::Agent(uid(1)), 5_000);
-    let first = log.apply_entry(stamped(0, Some(key("k", 1)), restart_request())).outcome;
+    let first = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 1)), restart_request())).outcome;
     let count_before = log.fleet.dispatches(None).count();
-    let again = log.apply_entry(stamped(0, Some(key("k", 1)), restart_request()));
+    let again = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 1)), restart_request()));
     assert_eq!(again.outcome, first);
     assert_eq!(again.dirty, []);
     assert_eq!(log.fleet.dispatches(None).count(), count_before);
-    let other = log.apply_entry(stamped(0, Some(key("k", 2)), restart_request())).outcome;
+    let other = log.apply_entry(stamped(FleetTime::ZERO, Some(key("k", 2)), restart_request())).outcome;
     assert_eq!(other, Outcome::Rejected(Rejection::KeyReused));
     // Rejections are not stored: the next attempt may succeed.
     let unknown = dispatch(Target::Agent(uid(5)), 5_000);
-    let refused = log.apply_entry(stamped(0, Some(key("l", 3)), unknown.clone())).outcome;
+    let refused = log.apply_entry(stamped(FleetTime::ZERO, Some(key("l", 3)), unknown.clone())).outcome;
     assert!(matches!(refused, Outcome::Rejected(_)));
     log.add_agent(5, "prod");
-    let outcome = log.apply_entry(stamped(0, Some(key("l", 3)), unknown)).outcome;
+    let outcome = log.apply_entry(stamped(FleetTime::ZERO, Some(key("l", 3)), unknown)).outcome;
     assert!(matches!(outcome, Outcome::Dispatch(_)));
 }
 
@@ -171,13 +173,13 @@ fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     let mut log = Log::default();
     let expire = || Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 });
     for n in 0..IDEMPOTENCY_MAX {
-        log.apply_entry(stamped(0, Some(key(&n.to_string(), 1)), expire()));
+        log.apply_entry(stamped(FleetTime::ZERO, Some(key(&n.to_string(), 1)), expire()));
     }
-    let last = log.apply_entry(stamped(0, Some(key("last", 1)), expire()));
+    let last = log.apply_entry(stamped(FleetTime::ZERO, Some(key("last", 1)), expire()));
     assert!(last.dirty.contains(&RowKey::Idempotency("0".into())));
     // Only a stored key makes the fleet reject a different request with that key.
     let is_key_stored = |log: &mut Log, name: &str| {
-        let other = log.apply_entry(stamped(0, Some(key(name, 2)), expire())).outcome;
+        let other = log.apply_entry(stamped(FleetTime::ZERO, Some(key(name, 2)), expire())).outcome;
         other == Outcome::Rejected(Rejection::KeyReused)
     };
     assert!(is_key_stored(&mut log, "last") && is_key_stored(&mut log, "1"));
@@ -209,7 +211,7 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
     let ops = vec![claim(1, None); OPS_MAX];
     let part = body_part(1, 0, 1, BODY_PART_BYTES_MAX);
     for proposal in [batch(NODE, Epoch(1), 1, ops), part] {
-        let bytes = encoded_bytes(&stamped(0, Some(key("k", 1)), proposal));
+        let bytes = encoded_bytes(&stamped(FleetTime::ZERO, Some(key("k", 1)), proposal));
         assert!(bytes <= ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES, "{bytes}");
     }
 }

@@ -30,6 +30,8 @@ mod votes;
 
 use std::sync::Arc;
 
+use ampora_time::{FleetTime, WallTime};
+
 use super::{Applied, Fleet};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{OpOutcome, Outcome};
@@ -45,7 +47,7 @@ use crate::selector::Selector;
 struct Log {
     fleet: Fleet,
     index: u64,
-    time_ms: u64,
+    fleet_time: FleetTime,
     /// The number of the last batch that `NODE` sent.
     last_batch: u64,
 }
@@ -79,8 +81,8 @@ impl Log {
     }
 
     fn apply(&mut self, proposal: Proposal) -> Applied {
-        let time_ms = self.time_ms;
-        self.apply_entry(stamped(time_ms, None, proposal))
+        let fleet_time = self.fleet_time;
+        self.apply_entry(stamped(fleet_time, None, proposal))
     }
 
     /// Applies a proposal and returns only its outcome.
@@ -198,10 +200,10 @@ impl Log {
 }
 
 /// Wraps a proposal in a log entry with the given fleet time.
-fn stamped(time_ms: u64, idempotency: Option<Idempotency>, proposal: Proposal) -> Entry {
+fn stamped(fleet_time: FleetTime, idempotency: Option<Idempotency>, proposal: Proposal) -> Entry {
     Entry {
-        time_ms,
-        wall_ms: 1_000_000 + time_ms,
+        fleet_time,
+        wall_time: WallTime::from_ms(1_000_000) + fleet_time.as_ms(),
         origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency },
         proposal,
     }

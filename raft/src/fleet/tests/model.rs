@@ -70,11 +70,11 @@ impl CheckedLog {
 
 /// A rejection only advances fleet time.
 fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
-    assert!(after.meta().time_ms >= before.meta().time_ms);
+    assert!(after.meta().fleet_time >= before.meta().fleet_time);
     assert!(after.meta().fence >= before.meta().fence);
     if matches!(applied.outcome, Outcome::Rejected(_)) {
         let mut normalized = before.clone();
-        normalized.meta_mut().time_ms = after.meta().time_ms;
+        normalized.meta_mut().fleet_time = after.meta().fleet_time;
         assert_eq!(normalized, *after);
         assert!(applied.effects.is_empty() && applied.puts.is_empty());
     }
@@ -100,7 +100,7 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         Proposal::RegisterNode(registration) => {
             let liveness = before.liveness(registration.node);
-            let is_lost = liveness.is_some_and(|liveness| liveness.lost_ms.is_some() && !liveness.draining);
+            let is_lost = liveness.is_some_and(|liveness| liveness.lost_at.is_some() && !liveness.draining);
             usize::from(is_lost && after.node(registration.node) != before.node(registration.node))
         }
         _ => 0,
@@ -121,7 +121,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         .collect();
     // Undo the bookkeeping of every entry, so that any remaining difference from `before` is a real change.
     let mut normalized = after.clone();
-    normalized.meta_mut().time_ms = before.meta().time_ms;
+    normalized.meta_mut().fleet_time = before.meta().fleet_time;
     normalized.audit_head = before.audit_head.clone();
     normalized.idempotency_keys = before.idempotency_keys.clone();
     normalized.derived.idempotency_order = before.derived.idempotency_order.clone();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use ampora_time::FleetTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
@@ -78,7 +79,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
         let update = AgentUpdate { config: Some(config), ..AgentUpdate::default() };
         proposals.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
     }
-    proposals.into_iter().map(|proposal| stamped(0, None, proposal)).collect()
+    proposals.into_iter().map(|proposal| stamped(FleetTime::ZERO, None, proposal)).collect()
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.

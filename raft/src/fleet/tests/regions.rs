@@ -2,13 +2,14 @@
 //!
 //! A *region* is another Ampora cluster. Its *roster* lists the keys and addresses of its nodes.
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
+
 use super::model::CheckedLog;
 use super::*;
 use crate::fleet::Restore;
 use crate::outcome::{RegionRejection, Rejection};
 use crate::proposal::{ChangeRegion, Initialize, ProposerKind, RegionStep};
 use crate::records::{Grant, Invitation, Region, Regions, Roster};
-use crate::time::DeadlineTime;
 
 const EXPIRES_MS: u64 = 1_000;
 
@@ -41,14 +42,14 @@ fn add(lineage: u128) -> RegionStep {
 struct Cluster {
     log: CheckedLog,
     own_name: &'static str,
-    time_ms: u64,
+    fleet_time: FleetTime,
 }
 
 impl Cluster {
     fn new() -> Self {
         let mut log = CheckedLog::default();
-        log.apply(&stamped(0, None, Proposal::Initialize(Initialize { lineage: 1 })));
-        Self { log, own_name: "eu", time_ms: 0 }
+        log.apply(&stamped(FleetTime::ZERO, None, Proposal::Initialize(Initialize { lineage: 1 })));
+        Self { log, own_name: "eu", fleet_time: FleetTime::ZERO }
     }
 
     /// Applies `step` to the region called `name`.
@@ -58,7 +59,7 @@ impl Cluster {
         if proposal.proposer() == ProposerKind::Operator {
             proposal = proposal.by_operator("".into());
         }
-        let outcome = self.log.apply(&stamped(self.time_ms, None, proposal)).outcome;
+        let outcome = self.log.apply(&stamped(self.fleet_time, None, proposal)).outcome;
         if let Outcome::Rejected(rejection) = outcome { Err(rejection) } else { Ok(()) }
     }
 
@@ -81,7 +82,7 @@ fn an_invitation_can_be_accepted_once_and_only_before_it_expires() {
     eu.assert_rejected("us", accept(2, 3, 1), RegionRejection::InvitationUsed);
     eu.assert_rejected("us", accept(2, 2, 9), RegionRejection::InvitationUsed);
     eu.assert_rejected("us", invite(4), RegionRejection::NameTaken("us".into()));
-    eu.time_ms = EXPIRES_MS;
+    eu.fleet_time = FleetTime::from_ms(EXPIRES_MS);
     eu.assert_rejected("ap", accept(3, 3, 1), RegionRejection::InvitationExpired);
 }
 
@@ -131,6 +132,13 @@ fn a_restore_ends_invitations() {
     eu.change("us", invite(1)).unwrap();
     eu.change("us", add(2)).unwrap();
     let mut fleet = eu.log.fleet;
-    fleet.restore(&Restore { lineage: 9, index: 3, wall_ms: 0, backup_ms: 0, node: NODE, source: "".into() });
+    fleet.restore(&Restore {
+        lineage: 9,
+        index: 3,
+        wall_time: WallTime::ZERO,
+        backup_at: WallTime::ZERO,
+        node: NODE,
+        source: "".into(),
+    });
     assert_eq!((fleet.regions().added.len(), fleet.regions().invitations.len()), (1, 0));
 }

@@ -1,5 +1,7 @@
 //! Tests how the replicated state changes when it is restored from a backup.
 
+use ampora_time::WallTime;
+
 use super::*;
 use crate::fleet::{RESTORE_OFFSET, Restore};
 use crate::proposal::{Initialize, NoteSnapshot, PutToken, SnapshotStep};
@@ -13,8 +15,8 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
         node: NODE,
         lineage: 77,
         index: 900,
-        wall_ms: 5_000_000,
-        backup_ms: 4_000_000,
+        wall_time: WallTime::from_ms(5_000_000),
+        backup_at: WallTime::from_ms(4_000_000),
         source: "snap".into(),
     });
     let loaded = Fleet::load(fleet.rows()).unwrap();
@@ -38,11 +40,11 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let epoch = log.epoch();
     let (fleet, _) = restored(&log.fleet);
     assert_eq!(fleet.meta().lineage, 77);
-    assert_eq!(fleet.meta().time_ms, log.fleet.meta().time_ms);
+    assert_eq!(fleet.meta().fleet_time, log.fleet.meta().fleet_time);
     let first = fleet.agent_record(uid(1)).unwrap();
     assert_eq!(first.session, None);
     let released = first.released().unwrap();
-    assert_eq!((released.reason, released.wall_ms), (ReleaseReason::OwnerDied, 4_000_000));
+    assert_eq!((released.reason, released.wall_time), (ReleaseReason::OwnerDied, WallTime::from_ms(4_000_000)));
     let second = fleet.agent_record(uid(2)).unwrap().released().unwrap();
     assert_eq!((second.reason, second.last_sequence), (ReleaseReason::Goodbye, None));
     let mut restored_log = Log { fleet, ..log.clone() };
@@ -136,9 +138,9 @@ fn tokens_created_by_other_nodes_are_removed() {
                 name: "admin".into(),
                 role: Role::Admin,
                 hash: [n; 32],
-                created_ms: 1,
+                created_at: WallTime::from_ms(1),
                 expires_at: None,
-                expires_wall_ms: None,
+                expires_at_wall: None,
                 created_by: None,
             },
         })

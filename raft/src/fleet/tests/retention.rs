@@ -1,5 +1,7 @@
 //! Tests the removal of agents, versions, dispatches and other data, on request or when their retention period ends.
 
+use ampora_time::FleetTime;
+
 use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
@@ -129,7 +131,7 @@ fn disconnected_agents_are_removed_when_their_retention_ends() {
     log.outcome(set_labels(2, &[("team", "core")]));
     let offered = AgentUpdate { sent_hash: Some(hash(1)), ..AgentUpdate::default() };
     assert_eq!(log.apply_batch(vec![report(3, offered)]), [OpOutcome::Done]);
-    log.time_ms = 1_000;
+    log.fleet_time = FleetTime::from_ms(1_000);
     for n in 1..=3 {
         log.disconnect(n);
     }
@@ -138,14 +140,14 @@ fn disconnected_agents_are_removed_when_their_retention_ends() {
         let exists = |n: &u64| log.fleet.agent_record(uid(*n)).is_some();
         agents.into_iter().filter(exists).collect()
     };
-    log.time_ms = DAY_MS + 999;
+    log.fleet_time = FleetTime::from_ms(DAY_MS + 999);
     assert_eq!(log.run_retention(forget_agents(&agents)), 0);
-    log.time_ms += 1;
+    log.fleet_time += 1;
     assert_eq!(log.run_retention(forget_agents(&agents)), 1);
     assert_eq!(remaining(&log), [2, 3, 4], "agent 1 had neither a server label nor a configuration");
-    log.time_ms = 7 * DAY_MS + 999;
+    log.fleet_time = FleetTime::from_ms(7 * DAY_MS + 999);
     assert_eq!(log.run_retention(forget_agents(&agents)), 0);
-    log.time_ms += 1;
+    log.fleet_time += 1;
     assert_eq!(log.run_retention(forget_agents(&agents)), 2);
     assert_eq!(remaining(&log), [4], "agent 4 is connected");
     let many = Proposal::Retention(forget_agents(&vec![1; AGENTS_STEP + 1]));
@@ -156,16 +158,16 @@ fn disconnected_agents_are_removed_when_their_retention_ends() {
 fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
-    log.time_ms = DAY_MS;
+    log.fleet_time = FleetTime::from_ms(DAY_MS);
     log.register(NODE);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0);
     let record = log.fleet.agent_record(uid(1)).unwrap();
     let released = record.released().unwrap();
-    assert_eq!((released.reason, released.at_ms), (ReleaseReason::OwnerDied, DAY_MS));
+    assert_eq!((released.reason, released.at), (ReleaseReason::OwnerDied, FleetTime::from_ms(DAY_MS)));
     assert_eq!(record.session, None);
-    log.time_ms = 2 * DAY_MS - 1;
+    log.fleet_time = FleetTime::from_ms(2 * DAY_MS - 1);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0, "a later check does not restart the retention period");
-    log.time_ms += 1;
+    log.fleet_time += 1;
     assert_eq!(log.run_retention(forget_agents(&[1])), 1);
 }
 
@@ -239,16 +241,16 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         log.outcome(Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }));
     }
     let unfinished = log.create_restart(Target::Agent(uid(1)));
-    log.time_ms = 5_000;
+    log.fleet_time = FleetTime::from_ms(5_000);
     while matches!(
         log.outcome(Proposal::CancelDispatch(CancelDispatch { dispatch: large })),
         Outcome::Deliveries { more: true, .. }
     ) {}
     let retire = || Retention::RetireDispatches { dispatches: vec![large, unfinished, DispatchId(99)] };
-    log.time_ms = 5_000 + DISPATCH_KEPT_MS - 1;
+    log.fleet_time = FleetTime::from_ms(5_000 + DISPATCH_KEPT_MS - 1);
     assert_eq!(log.run_retention(retire()), 0);
     assert_eq!(log.fleet.deliveries(large, None).count(), 900);
-    log.time_ms += 1;
+    log.fleet_time += 1;
     assert_eq!(log.run_retention(retire()), 1);
     let remaining: Vec<_> = log.fleet.dispatches(None).map(|dispatch| dispatch.id).collect();
     assert_eq!(remaining, [unfinished]);
@@ -258,17 +260,17 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
 #[test]
 fn idempotency_keys_are_removed_after_a_day() {
     let mut log = Log::with_node();
-    let entry = |n: u64, time_ms| {
+    let entry = |n: u64, fleet_time| {
         let key = Some(key(&n.to_string(), 1));
-        stamped(time_ms, key, Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 }))
+        stamped(fleet_time, key, Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 }))
     };
     for n in 0..1_200 {
-        log.apply_entry(entry(n, n));
+        log.apply_entry(entry(n, FleetTime::from_ms(n)));
     }
-    log.time_ms = KEY_KEPT_MS + 1_100;
+    log.fleet_time = FleetTime::from_ms(KEY_KEPT_MS + 1_100);
     // The keys from the times 0 to 1 100 have expired.
     assert_eq!(log.run_retention(Retention::ExpireKeys), 1_101);
-    assert_eq!(log.fleet.oldest_key_ms(), Some(1_101));
+    assert_eq!(log.fleet.oldest_key_at(), Some(FleetTime::from_ms(1_101)));
     assert_eq!(log.run_retention(Retention::ExpireKeys), 0);
 }
 

@@ -2,6 +2,7 @@
 
 mod quarantine;
 
+use ampora_time::{FleetTime, WallTime};
 use sha2::{Digest as _, Sha256};
 
 use super::*;
@@ -23,7 +24,7 @@ pub(super) fn settled_log() -> Log {
     }
     assign_version(&mut log, 1, Pace::AllAtOnce);
     super::rollout_records::note_confirmed(&mut log, 4, true);
-    log.time_ms = 1_000_000;
+    log.fleet_time = FleetTime::from_ms(1_000_000);
     log
 }
 
@@ -55,7 +56,7 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
         precedes_offer: false,
         status: "".into(),
         last_error: "exited".into(),
-        since_ms: 0,
+        since: WallTime::ZERO,
         body: None,
     };
     let update = AgentUpdate { health: Some(health), ..AgentUpdate::default() };

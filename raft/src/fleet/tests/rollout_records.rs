@@ -193,7 +193,7 @@ fn old_or_excess_rollouts_are_removed() {
     let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assign_version(&mut log, 3, Pace::AllAtOnce);
-    log.time_ms += ROLLOUT_KEPT_MS;
+    log.fleet_time += ROLLOUT_KEPT_MS;
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(states(&log).len(), 2, "the first ended long ago");
     for _ in 0..ROLLOUT_RECORDS_MAX / 2 {

@@ -3,6 +3,8 @@
 //! An epoch numbers the registrations of a node, and a fence numbers the owners of a session. An operation with an
 //! outdated epoch or fence has no effect.
 
+use ampora_time::{FleetTime, WallTime};
+
 use super::*;
 use crate::effect::Effect;
 use crate::outcome::Rejection;
@@ -120,19 +122,19 @@ fn reports_replace_only_the_fields_that_they_contain() {
             precedes_offer: false,
             status: "".into(),
             last_error: error.into(),
-            since_ms: 0,
+            since: WallTime::ZERO,
             body: None,
         }),
         ..AgentUpdate::default()
     };
-    log.time_ms = 5_000;
+    log.fleet_time = FleetTime::from_ms(5_000);
     log.apply_batch(vec![report(1, unhealthy("a"))]);
-    log.time_ms = 9_000;
+    log.fleet_time = FleetTime::from_ms(9_000);
     log.apply_batch(vec![report(1, unhealthy("b"))]);
     let agent = log.fleet.agent_record(uid(1)).unwrap().clone();
     let health = agent.health.clone().unwrap();
-    // `since_ms` remains the wall time of the first report, because the agent has been unhealthy since then.
-    assert_eq!((&*health.last_error, health.since_ms), ("b", 1_005_000));
+    // `since` remains the wall time of the first report, because the agent has been unhealthy since then.
+    assert_eq!((&*health.last_error, health.since), ("b", WallTime::from_ms(1_005_000)));
     assert_eq!((agent.capabilities, agent.description.labels.len()), (u64::MAX, 1));
     // A repeated report changes nothing and has no effects.
     let number = log.last_batch + 1;

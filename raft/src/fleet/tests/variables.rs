@@ -2,6 +2,7 @@
 //!
 //! Rendering replaces the variables in the files of a version with the values of the group.
 
+use ampora_time::FleetTime;
 use proptest::prelude::*;
 
 use super::model::CheckedLog;
@@ -95,7 +96,7 @@ fn log_with_two_versions() -> CheckedLog {
     }
     let mut checked = CheckedLog::default();
     for proposal in proposals {
-        checked.apply(&stamped(0, None, proposal));
+        checked.apply(&stamped(FleetTime::ZERO, None, proposal));
     }
     checked
 }
@@ -139,7 +140,7 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
             let Some(proposal) = proposal_for_step(&checked.fleet, &mut batch_count, step) else {
                 continue;
             };
-            checked.apply(&stamped(0, None, proposal));
+            checked.apply(&stamped(FleetTime::ZERO, None, proposal));
             let fleet = &checked.fleet;
             let Some(group) = fleet.group("prod") else {
                 continue;

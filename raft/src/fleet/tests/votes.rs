@@ -4,6 +4,8 @@
 //! from their enrollment token. All guests of one token share one vote, so they cannot quarantine a working version on
 //! their own.
 
+use ampora_time::WallTime;
+
 use super::*;
 use crate::fleet::limits::FAILURES_MAX;
 use crate::proposal::{CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove};
@@ -24,9 +26,9 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             hash: [id.as_bytes()[0]; 32],
             uses: None,
             expires_at: None,
-            expires_wall_ms: None,
+            expires_at_wall: None,
             labels: if token_has_label { labels } else { vec![] },
-            created_ms: 1,
+            created_at: WallTime::from_ms(1),
             created_by: "".into(),
         };
         log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));

@@ -6,6 +6,8 @@
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
+use ampora_time::DeadlineTime;
+
 use crate::effect::Effect;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
@@ -14,7 +16,6 @@ use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
 use crate::records::{Enrollment, EnrollmentToken};
-use crate::time::DeadlineTime;
 
 /// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.

@@ -1,5 +1,6 @@
 //! `SweepTokens`: removes expired API tokens, and the enrollments of revoked enrollment tokens.
 
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
@@ -7,7 +8,6 @@ use crate::fleet::limits::SWEEP_STEP;
 use crate::fleet::{Fleet, first};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::time::DeadlineTime;
 
 /// The number of rows that change when one token is removed: the token, its note and its browser sessions.
 const TOKEN_ROWS: usize = 3;

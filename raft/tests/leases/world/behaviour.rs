@@ -3,6 +3,7 @@
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::proposal::{AcquireLease, NoteClock, Proposal, RegisterNode, ReleaseLease, SessionOp};
 use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_time::WallTime;
 
 use super::{AGENTS, DisabledRule, FAULTS_END_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid};
 use crate::leader::{Waiter, node_id};
@@ -19,15 +20,15 @@ impl World {
             self.register(node_index);
             return;
         };
-        let boot_ms = node.clocks.boot_ms();
-        if boot_ms >= node.next_renewal_ms {
+        let boot_time = node.clocks.boot_time();
+        if boot_time >= node.next_renewal_at {
             let sent = node.start_renewal(self.disabled_rule);
-            self.nodes[node_index].next_renewal_ms = boot_ms + TTL_MS / 4;
+            self.nodes[node_index].next_renewal_at = boot_time + TTL_MS / 4;
             self.send(node_index, Message::Renew(node_index, epoch, sent));
         }
         if self.nodes[node_index].may_act(self.disabled_rule) {
-            if boot_ms >= self.nodes[node_index].next_claim_ms {
-                self.nodes[node_index].next_claim_ms = boot_ms + 1_000;
+            if boot_time >= self.nodes[node_index].next_claim_at {
+                self.nodes[node_index].next_claim_at = boot_time + 1_000;
                 self.release_untracked(node_index, epoch);
                 self.claim_unowned(node_index, epoch);
             }
@@ -115,7 +116,7 @@ impl World {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
                 // Only the fence matters, so an arbitrary proposal serves as the write.
-                let write = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
+                let write = Proposal::NoteClock(NoteClock { begins: false, wall_time: WallTime::ZERO });
                 let write = if self.disabled_rule == DisabledRule::Fences {
                     write
                 } else {

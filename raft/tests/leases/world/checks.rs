@@ -57,9 +57,9 @@ impl World {
 
     /// Checks that fleet time neither decreases nor runs faster than the fastest clock.
     pub(super) fn check_time(&mut self, before: &Fleet, stamped_at: u64) {
-        let (old, new) = (before.meta().time_ms, self.fleet.meta().time_ms);
+        let (old, new) = (before.meta().fleet_time, self.fleet.meta().fleet_time);
         let fastest_us = stamped_at * (1_000_000 + self.drift_ppm) / 1_000;
-        let time_offset_us = (new * 1_000).cast_signed() - fastest_us.cast_signed();
+        let time_offset_us = (new.as_ms() * 1_000).cast_signed() - fastest_us.cast_signed();
         if new < old || time_offset_us > self.min_time_offset_us.saturating_add(ROUNDING_US) {
             self.record_violation(Violation::InvalidFleetTime);
         }

@@ -97,9 +97,9 @@ impl World {
             }
             self.apply(pending);
         }
-        let clock_ms = self.leader_clock_ms(next_leader);
-        let fleet_ms = self.fleet.meta().time_ms;
-        self.leader = Some(Leader::new(next_leader, fleet_ms, clock_ms, self.disabled_rule));
+        let clock_time = self.leader_time(next_leader);
+        let fleet_time = self.fleet.meta().fleet_time;
+        self.leader = Some(Leader::new(next_leader, fleet_time, clock_time, self.disabled_rule));
         self.election_timer = None;
         let start = Proposal::LeaderStart(LeaderStart { grace_ms: GRACE_MS });
         self.propose(start, Waiter::NoCaller);

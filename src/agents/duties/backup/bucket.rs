@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use ampora_base::config::S3Section;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use anyhow::{Context, anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::TryStreamExt;
@@ -75,7 +75,7 @@ impl<'a> Bucket<'a> {
     }
 
     fn sign<'b>(&self, action: &impl S3Action<'b>) -> anyhow::Result<Url> {
-        let now = jiff::Timestamp::from_millisecond(self.clock.wall_ms().try_into()?)?;
+        let now = jiff::Timestamp::from_millisecond(self.clock.wall_time().as_ms().try_into()?)?;
         Ok(action.sign_with_time(SIGNATURE_LIFETIME, &now))
     }
 }

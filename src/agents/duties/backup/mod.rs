@@ -75,7 +75,7 @@ impl BackupDuty {
         let (mut pause, mut failed_backup) = (PERIOD, None);
         loop {
             tokio::time::sleep(pause).await;
-            let age_ms = consensus.view().fleet.backup_age_ms(consensus.fleet_time_ms());
+            let age_ms = consensus.view().fleet.backup_age_ms(consensus.fleet_time());
             let is_due = age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
             if is_due
                 && lease.is_held()
@@ -108,17 +108,15 @@ impl BackupDuty {
         failed_backup: &mut Option<String>,
     ) -> anyhow::Result<()> {
         let server = lease.server();
-        let (view, wall_ms) = (server.consensus.view(), server.clock.wall_ms());
+        let (view, wall_time) = (server.consensus.view(), server.clock.wall_time());
         // The prefix contains the lineage, so that a new cluster (such as an empty one after the loss of all disks)
         // cannot delete its predecessor's backups.
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);
-        let time = rfc3339(wall_ms).replace(['-', ':'], "");
+        let time = rfc3339(wall_time).replace(['-', ':'], "");
         let name = format!("{prefix}{:012}_{time}{SUFFIX}", view.applied_index);
-        let record = LastBackup {
-            index: view.applied_index,
-            taken_at: view.fleet.deadline_time(server.consensus.fleet_time_ms()),
-        };
-        let header = Header::new(name.clone(), &view.fleet, record.index, server.proposer.node, wall_ms);
+        let record =
+            LastBackup { index: view.applied_index, taken_at: view.fleet.deadline_time(server.consensus.fleet_time()) };
+        let header = Header::new(name.clone(), &view.fleet, record.index, server.proposer.node, wall_time);
         let duty = self.clone();
         let prepared = heavy(move || duty.prepare(&view.fleet, &header)).await?;
         let prepared = prepared.context("cannot prepare it in the data directory")?;

@@ -7,6 +7,7 @@ use ampora_raft::bulk::{BulkStep, plan};
 use ampora_raft::ids::DispatchId;
 use ampora_raft::proposal::{DispatchMove, MoveDispatch};
 use ampora_raft::records::{Dispatch, DispatchState, StopReason};
+use ampora_time::FleetTime;
 
 use crate::duties::leases::LeaseGuard;
 
@@ -21,27 +22,27 @@ pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
 /// Tracks when to plan a dispatch again and how long its next step has been pending. All times are fleet time.
 #[derive(Debug, Default)]
 struct StepTimer {
-    next_plan_ms: u64,
+    next_plan_at: FleetTime,
     /// The kind of the planned step, and the number of deliveries that the dispatch had when it was planned.
     planned: Option<(Discriminant<DispatchMove>, u32)>,
     /// The time at which `planned` last changed.
-    since_ms: u64,
+    since: FleetTime,
 }
 
 impl BulkActions {
     /// Proposes the steps that are due.
     pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
         let consensus = &lease.server().consensus;
-        let (view, now_ms) = (consensus.view(), consensus.fleet_time_ms());
+        let (view, now) = (consensus.view(), consensus.fleet_time());
         let mut previous_timers = std::mem::take(&mut self.0);
         for dispatch in view.fleet.open_bulk_actions() {
             let mut timer = previous_timers.remove(&dispatch.id).unwrap_or_default();
-            if now_ms >= timer.next_plan_ms {
+            if now >= timer.next_plan_at {
                 if dispatch.state == DispatchState::Active {
-                    timer.next_plan_ms = now_ms.saturating_add(PLAN_INTERVAL_MS);
+                    timer.next_plan_at = now + PLAN_INTERVAL_MS;
                 }
-                let step = plan(&view.fleet, dispatch, now_ms);
-                if let Some(step) = timer.take_if_due(step, dispatch.counts.total(), now_ms) {
+                let step = plan(&view.fleet, dispatch, now);
+                if let Some(step) = timer.take_if_due(step, dispatch.counts.total(), now) {
                     propose(lease, dispatch, step).await;
                 }
             }
@@ -53,13 +54,13 @@ impl BulkActions {
 impl StepTimer {
     /// Returns the planned step once its delay has passed. The delay restarts if the kind of step changes or
     /// deliveries are added.
-    fn take_if_due(&mut self, plan: Option<BulkStep>, delivery_count: u32, now_ms: u64) -> Option<BulkStep> {
+    fn take_if_due(&mut self, plan: Option<BulkStep>, delivery_count: u32, now: FleetTime) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), delivery_count));
         if planned != self.planned {
-            (self.planned, self.since_ms) = (planned, now_ms);
+            (self.planned, self.since) = (planned, now);
         }
-        let plan = plan.filter(|plan| now_ms.saturating_sub(self.since_ms) >= plan.after_ms)?;
+        let plan = plan.filter(|plan| now.ms_since(self.since) >= plan.after_ms)?;
         self.planned = None;
         Some(plan)
     }
@@ -98,11 +99,11 @@ mod tests {
     fn a_step_is_due_once_the_plan_has_been_unchanged_for_its_delay() {
         let step = || Some(BulkStep { after_ms: 10, moves: vec![DispatchMove::Skip(Vec::new())] });
         let mut timer = StepTimer::default();
-        assert_eq!(timer.take_if_due(step(), 1, 100), None);
-        assert_eq!(timer.take_if_due(None, 1, 105), None);
-        assert_eq!(timer.take_if_due(step(), 1, 110), None);
-        assert_eq!(timer.take_if_due(step(), 2, 120), None, "a delivery was added");
-        assert_eq!(timer.take_if_due(step(), 2, 130), step());
-        assert_eq!(timer.take_if_due(step(), 2, 131), None);
+        assert_eq!(timer.take_if_due(step(), 1, FleetTime::from_ms(100)), None);
+        assert_eq!(timer.take_if_due(None, 1, FleetTime::from_ms(105)), None);
+        assert_eq!(timer.take_if_due(step(), 1, FleetTime::from_ms(110)), None);
+        assert_eq!(timer.take_if_due(step(), 2, FleetTime::from_ms(120)), None, "a delivery was added");
+        assert_eq!(timer.take_if_due(step(), 2, FleetTime::from_ms(130)), step());
+        assert_eq!(timer.take_if_due(step(), 2, FleetTime::from_ms(131)), None);
     }
 }

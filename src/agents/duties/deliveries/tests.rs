@@ -12,6 +12,7 @@ use ampora_raft::records::{
     Action, AgentRecord, Counts, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Target,
 };
 use ampora_raft::selector::Selector;
+use ampora_time::BootTime;
 
 use crate::duties::leases;
 use crate::server::AgentServer;
@@ -73,7 +74,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let agent = nodes.node(2).registry.get(client.uid).unwrap();
         until(|| agent.fence().is_some()).await;
-        let unsolicited = agent.next_unsolicited(client.source.connection(), 0);
+        let unsolicited = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
         assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
         assert_eq!(current_state(), Some(unknown));
         tasks.stop();
@@ -92,12 +93,12 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         let agent = nodes.node(2).registry.get(client.uid).unwrap();
         let mut outgoing = None;
         until(|| {
-            outgoing = agent.next_unsolicited(client.source.connection(), 0);
+            outgoing = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
             outgoing.is_some()
         })
         .await;
         let ids = outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default();
-        agent.with(|state| state.session.record_written(None, &ids, 0));
+        agent.with(|state| state.session.record_written(None, &ids, BootTime::ZERO));
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
         until(|| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded)).await;
@@ -135,13 +136,13 @@ async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let agent = nodes.node(1).registry.get(client.uid).unwrap();
     let mut outgoing = None;
     until(|| {
-        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_ms());
+        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_time());
         outgoing.is_some()
     })
     .await;
-    let (ids, now_ms) =
-        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).clock.boot_ms());
-    agent.with(|state| state.session.record_written(None, &ids, now_ms));
+    let (ids, now) =
+        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).clock.boot_time());
+    agent.with(|state| state.session.record_written(None, &ids, now));
     until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
 }

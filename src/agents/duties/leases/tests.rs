@@ -73,9 +73,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         assert!(!old_lease.is_held(), "the holder should see the expiry locally");
         let view = nodes.consensus.view();
         let liveness = view.fleet.liveness(NodeId(2)).unwrap();
-        let died_ms = liveness.lost_ms.unwrap();
+        let died_at = liveness.lost_at.unwrap();
         let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).unwrap();
-        let waited_ms = || nodes.consensus.fleet_time_ms() - died_ms;
+        let waited_ms = || nodes.consensus.fleet_time().ms_since(died_at);
         while waited_ms() < delay_ms {
             assert_eq!(holders.nodes(), [2], "after {} ms", waited_ms());
             // Slow down near the end of the delay, so that an early takeover has time to happen.

@@ -8,7 +8,7 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::AUDIT_TRIM_MAX;
 use ampora_raft::proposal::TrimAudit;
 use ampora_raft::records::AuditRecord;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
@@ -54,7 +54,7 @@ async fn next_expired(
     // Records stay until they are exported to Postgres, regardless of age.
     let last = (first..=last).rfind(|seq| export_progress.may_delete_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
-    let now = view.fleet.deadline_time(consensus.fleet_time_ms());
+    let now = view.fleet.deadline_time(consensus.fleet_time());
     let count = count_expired(&records, now - retention_ms);
     (count > 0).then_some((first, count))
 }

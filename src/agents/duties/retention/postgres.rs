@@ -59,7 +59,7 @@ async fn run_pass(lease: &LeaseGuard, postgres: &PostgresHandle, days: Retention
             return Ok(());
         }
         let periods = RetentionPeriods {
-            now_ms: lease.server().clock.wall_ms(),
+            now: lease.server().clock.wall_time(),
             history_days: days.history.into(),
             audit_days: days.audit.into(),
         };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport};
+use ampora_time::{FleetTime, WallTime};
 use ampora_view::confirmed::{accepts_config, is_confirmed};
 
 use super::health::UnhealthyPeriod;
@@ -37,9 +38,9 @@ pub struct Census {
 
 /// Takes the census of every group that has an open (unfinished) rollout or a candidate, which is a version whose
 /// failures are still being counted.
-pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
+pub async fn take(fleet: &Fleet, now: FleetTime) -> BTreeMap<Arc<str>, Census> {
     let mut groups: BTreeMap<Arc<str>, Census> = fleet
-        .candidates(now_ms)
+        .candidates(now)
         .map(|(group, _, _)| &group.name)
         .chain(fleet.open_rollouts().map(|open| &open.group))
         .map(|name| {
@@ -51,7 +52,7 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     while !groups.is_empty() {
         let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
         for record in &chunk {
-            add_member(&mut groups, fleet, record, now_ms);
+            add_member(&mut groups, fleet, record, now);
         }
         if chunk.len() < RECORDS_PER_YIELD {
             break;
@@ -65,7 +66,7 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     groups
 }
 
-fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRecord, now_ms: u64) {
+fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRecord, now: FleetTime) {
     // Agents that do not accept remote configuration take no part in rollouts.
     if !accepts_config(record) {
         return;
@@ -78,9 +79,9 @@ fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &A
     };
     let open = fleet.open_rollout(&group.name).map(|open| &**open);
     if let Some(open) = open {
-        let member_progress = member_progress(fleet, open, record, now_ms);
+        let member_progress = member_progress(fleet, open, record, now);
         census.tally.add(member_progress);
-        census.staged.add(fleet, (group, open), record, member_progress, now_ms);
+        census.staged.add(fleet, (group, open), record, member_progress, now);
     }
     let rollout = fleet.rollout(&group.name);
     let Some(candidate) = rollout.and_then(|rollout| rollout.candidate.as_ref()) else {
@@ -103,7 +104,7 @@ fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &A
 }
 
 /// Returns a member's progress in an open rollout, whose version may no longer be a candidate.
-fn member_progress(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now_ms: u64) -> MemberProgress {
+fn member_progress(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now: FleetTime) -> MemberProgress {
     let hash = open.to.hash;
     let rollout = fleet.rollout(&open.group);
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
@@ -119,17 +120,17 @@ fn member_progress(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, no
     // confirm the version either.
     let opened_stage = stage.and_then(|stage| open.stages.get(stage));
     let unhealthy_before_resume = opened_stage.zip(record.health.as_ref()).is_some_and(|(stage, health)| {
-        !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
+        !health.healthy && (stage.opened_at..stage.counted_since).contains(&health.since)
     });
     let has_failed = has_failed
         || unhealthy_before_resume && record.config.has_seen(hash)
         || is_inconclusive(record, open) && is_confirmed(record, hash);
-    let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
+    let since = candidate.map_or(open.changed_at_fleet, |candidate| candidate.opened_at_fleet);
     let is_in_earlier_batch = candidate.is_some_and(|candidate| match stage {
         Some(stage) => stage + 1 < open.stages.len(),
         None => fleet.placement_in(&open.group, record, hash) < candidate.base,
     });
-    let deadline_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
+    let deadline = since + fleet.rollout_rules().confirm_timeout_ms;
     MemberProgress {
         is_connected: session.is_some(),
         has_seen: record.config.has_seen(hash),
@@ -138,7 +139,7 @@ fn member_progress(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, no
         has_failed,
         is_unhealthy,
         stage,
-        is_late: is_in_earlier_batch || now_ms > deadline_ms,
+        is_late: is_in_earlier_batch || now > deadline,
     }
 }
 
@@ -162,8 +163,8 @@ fn connected_status(record: &AgentRecord, session: Session, candidate: &Candidat
 /// While the first batch is open, a disconnected agent remains part of it if the agent may have received the version.
 /// This includes the agents of a dead node, because that node may have died before it recorded its latest offers.
 fn disconnected_status(record: &AgentRecord, candidate: &Candidate, placement: u64) -> Option<MemberStatus> {
-    let left_ms = record.released().map(|released| released.at_ms);
-    let left_before_batch = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
+    let left_at = record.released().map(|released| released.at);
+    let left_before_batch = left_at.is_some_and(|left_at| left_at < candidate.opened_at_fleet);
     let reason = record.released().map(|released| released.reason);
     let is_in_open_first_batch = placement < FIRST_BATCH_THRESHOLD && candidate.base == 0;
     let is_counted = if is_in_open_first_batch {
@@ -196,10 +197,10 @@ fn unhealthy_period(
         return None;
     }
     let stage = open.and_then(|open| open.stages.get(open.stage_of(record)?));
-    let opened_ms = stage.map_or(candidate.opened_ms, |stage| stage.counted_since_ms);
-    let began_after_opening = opened_ms > 0 && health.since_ms >= opened_ms;
+    let opened_at = stage.map_or(candidate.opened_at, |stage| stage.counted_since);
+    let began_after_opening = opened_at > WallTime::ZERO && health.since >= opened_at;
     (began_after_opening && record.config.has_seen(candidate.hash))
-        .then_some(UnhealthyPeriod { since_ms: health.since_ms, fence: session.fence })
+        .then_some(UnhealthyPeriod { since: health.since, fence: session.fence })
 }
 
 /// Returns whether an agent became unhealthy after its stage opened but before it was offered the version. Such an
@@ -208,7 +209,7 @@ fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
     let health = record.health.as_ref();
     health.filter(|health| health.precedes_offer).is_some_and(|health| {
         let stage = open.stages.get(open.stage_of(record).unwrap_or(0));
-        stage.is_some_and(|stage| health.since_ms >= stage.opened_ms)
+        stage.is_some_and(|stage| health.since >= stage.opened_at)
     })
 }
 

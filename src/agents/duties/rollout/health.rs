@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_time::{FleetTime, WallTime};
 
 /// The time after which an unhealthy agent counts as failed, unless
 /// `rollout.confirm_timeout_seconds` is shorter.
@@ -12,7 +13,7 @@ pub const UNHEALTHY_MS: u64 = 30_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnhealthyPeriod {
     /// Wall time at which the period began.
-    pub since_ms: u64,
+    pub since: WallTime,
     /// The fence, a number that identifies the agent's session. A new session starts a new period.
     pub fence: Fence,
 }
@@ -22,7 +23,7 @@ pub struct UnhealthyPeriod {
 /// The timers restart when the duty moves to another node.
 #[derive(Debug, Default)]
 pub struct HealthWatch {
-    unhealthy_since: BTreeMap<InstanceUid, (UnhealthyPeriod, u64)>,
+    unhealthy_since: BTreeMap<InstanceUid, (UnhealthyPeriod, FleetTime)>,
 }
 
 impl HealthWatch {
@@ -32,22 +33,22 @@ impl HealthWatch {
         &mut self,
         unhealthy: &[(InstanceUid, UnhealthyPeriod)],
         limit_ms: u64,
-        now_ms: u64,
-    ) -> (Vec<InstanceUid>, Option<u64>) {
+        now: FleetTime,
+    ) -> (Vec<InstanceUid>, Option<FleetTime>) {
         let previous = std::mem::take(&mut self.unhealthy_since);
-        let (mut past_limit, mut next_deadline_ms) = (Vec::new(), None);
+        let (mut past_limit, mut next_deadline) = (Vec::new(), None);
         for (uid, period) in unhealthy {
             let tracked = previous.get(uid).filter(|(tracked, _)| tracked == period);
-            let from_ms = tracked.map_or(now_ms, |(_, from_ms)| *from_ms);
-            self.unhealthy_since.insert(*uid, (*period, from_ms));
-            let deadline_ms = from_ms.saturating_add(limit_ms);
-            if now_ms >= deadline_ms {
+            let from = tracked.map_or(now, |(_, from)| *from);
+            self.unhealthy_since.insert(*uid, (*period, from));
+            let deadline = from + limit_ms;
+            if now >= deadline {
                 past_limit.push(*uid);
             } else {
-                next_deadline_ms = Some(next_deadline_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
+                next_deadline = Some(next_deadline.map_or(deadline, |next: FleetTime| next.min(deadline)));
             }
         }
-        (past_limit, next_deadline_ms)
+        (past_limit, next_deadline)
     }
 }
 
@@ -58,15 +59,15 @@ mod tests {
     #[test]
     fn only_an_uninterrupted_unhealthy_period_reaches_the_limit() {
         let uid = InstanceUid::from_u128;
-        let period = |since_ms, fence| UnhealthyPeriod { since_ms, fence: Fence(fence) };
+        let period = |since_ms, fence| UnhealthyPeriod { since: WallTime::from_ms(since_ms), fence: Fence(fence) };
         let mut watch = HealthWatch::default();
         let initial = [(uid(1), period(5, 1)), (uid(2), period(5, 2)), (uid(3), period(5, 3))];
-        assert_eq!(watch.observe(&initial, 30, 100), (vec![], Some(130)));
+        assert_eq!(watch.observe(&initial, 30, FleetTime::from_ms(100)), (vec![], Some(FleetTime::from_ms(130))));
         // The second agent reconnected, and the third was briefly healthy.
         let later = [(uid(1), period(5, 1)), (uid(2), period(5, 9)), (uid(3), period(8, 3))];
-        assert_eq!(watch.observe(&later, 30, 129), (vec![], Some(130)));
-        assert_eq!(watch.observe(&later, 30, 130), (vec![uid(1)], Some(159)));
-        assert_eq!(watch.observe(&[], 30, 159), (vec![], None));
-        assert_eq!(watch.observe(&later, 30, 160), (vec![], Some(190)));
+        assert_eq!(watch.observe(&later, 30, FleetTime::from_ms(129)), (vec![], Some(FleetTime::from_ms(130))));
+        assert_eq!(watch.observe(&later, 30, FleetTime::from_ms(130)), (vec![uid(1)], Some(FleetTime::from_ms(159))));
+        assert_eq!(watch.observe(&[], 30, FleetTime::from_ms(159)), (vec![], None));
+        assert_eq!(watch.observe(&later, 30, FleetTime::from_ms(160)), (vec![], Some(FleetTime::from_ms(190))));
     }
 }

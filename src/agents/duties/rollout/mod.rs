@@ -27,6 +27,7 @@ use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{Command, ForgetFailures, MoveRollout, RolloutMove, StageMove};
 use ampora_raft::records::{Candidate, Group, Rollout, RolloutRecord, RolloutState, StageState};
+use ampora_time::FleetTime;
 
 use self::census::Census;
 use self::health::{HealthWatch, UNHEALTHY_MS};
@@ -50,14 +51,14 @@ const RETRY_MS: u64 = 1_000;
 struct RoundState {
     groups: BTreeMap<Arc<str>, GroupWatch>,
     /// Fleet time at which rollout progress was last proposed.
-    progress_proposed_ms: u64,
+    progress_proposed_at: FleetTime,
 }
 
 /// The state of one group between rounds.
 #[derive(Debug, Default)]
 struct GroupWatch {
     /// The rollout's revision, and the time at which its batch became complete.
-    batch_completed: Option<(u64, u64)>,
+    batch_completed: Option<(u64, FleetTime)>,
     health: HealthWatch,
     /// The candidate version, and the highest number of members that were connected during its rollout.
     peak: Option<(ConfigHash, u32)>,
@@ -67,10 +68,10 @@ impl GroupWatch {
     /// Plans a step of slow start, and records the time at which the batch of this revision became complete.
     fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
         let batch_completed = self.batch_completed.filter(|(seen_revision, _)| *seen_revision == revision);
-        let complete_since_ms = batch_completed.map(|(_, since_ms)| since_ms);
-        let decision = plan(&PlannerInput { complete_since_ms, ..input });
+        let complete_since = batch_completed.map(|(_, since)| since);
+        let decision = plan(&PlannerInput { complete_since, ..input });
         let is_complete = matches!(decision, Decision::Wait { is_complete: true, .. });
-        self.batch_completed = is_complete.then(|| batch_completed.unwrap_or((revision, input.now_ms)));
+        self.batch_completed = is_complete.then(|| batch_completed.unwrap_or((revision, input.now)));
         decision
     }
 
@@ -89,17 +90,17 @@ impl GroupWatch {
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
-    let duty_started_ms = server.consensus.fleet_time_ms();
+    let duty_started_at = server.consensus.fleet_time();
     let (mut state, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
     let mut transitions = Transitions::new(&server.consensus.view().fleet);
     loop {
         transitions.update_metrics(&server.consensus.view().fleet);
-        quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
-        let (until_ms, census_time) = run_round(&lease, &mut state, duty_started_ms).await;
+        quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_time());
+        let (until, census_time) = run_round(&lease, &mut state, duty_started_at).await;
         let pause = ROUND_PAUSE.max(census_time.saturating_mul(PAUSE_FACTOR));
         tokio::time::sleep(pause).await;
-        let now_ms = server.consensus.fleet_time_ms();
-        let remaining = until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
+        let now = server.consensus.fleet_time();
+        let remaining = until.map(|until| Duration::from_millis(until.ms_since(now)));
         tokio::select! {
             () = server.changes.next_rollout() => {}
             () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
@@ -112,29 +113,33 @@ pub async fn perform(lease: LeaseGuard) {
 ///
 /// The duration excludes the time spent waiting for commits, because the pause after a round is a multiple of it:
 /// a commit delayed by a leader failure would otherwise pause the duty for minutes.
-async fn run_round(lease: &LeaseGuard, state: &mut RoundState, duty_started_ms: u64) -> (Option<u64>, Duration) {
+async fn run_round(
+    lease: &LeaseGuard,
+    state: &mut RoundState,
+    duty_started_at: FleetTime,
+) -> (Option<FleetTime>, Duration) {
     let server = lease.server();
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    let now_ms = server.consensus.fleet_time_ms();
-    if fleet.candidates(now_ms).next().is_none() && fleet.open_rollouts().next().is_none() {
+    let now = server.consensus.fleet_time();
+    if fleet.candidates(now).next().is_none() && fleet.open_rollouts().next().is_none() {
         state.groups.clear();
         return (None, Duration::ZERO);
     }
-    let began_ms = server.clock.boot_ms();
-    let groups = census::take(fleet, now_ms).await;
-    let census_time = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
-    let now_ms = server.consensus.fleet_time_ms();
+    let began_at = server.clock.boot_time();
+    let groups = census::take(fleet, now).await;
+    let census_time = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
+    let now = server.consensus.fleet_time();
     state.groups.retain(|name, _| groups.contains_key(name));
-    let mut wake_ms: Option<u64> = None;
+    let mut wake_at: Option<FleetTime> = None;
     for (name, census) in &groups {
         let watch = state.groups.entry(Arc::clone(name)).or_default();
-        let until_ms = advance_group(lease, fleet, (name, census), watch, duty_started_ms, now_ms).await;
-        wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
+        let until = advance_group(lease, fleet, (name, census), watch, duty_started_at, now).await;
+        wake_at = [wake_at, until].into_iter().flatten().min();
     }
-    let until_ms = progress::propose_progress(lease, fleet, &groups, &mut state.progress_proposed_ms, now_ms).await;
-    wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
-    (wake_ms, census_time)
+    let until = progress::propose_progress(lease, fleet, &groups, &mut state.progress_proposed_at, now).await;
+    wake_at = [wake_at, until].into_iter().flatten().min();
+    (wake_at, census_time)
 }
 
 /// Advances the rollout of one group. Returns the time of the next check.
@@ -143,20 +148,19 @@ async fn advance_group(
     fleet: &Fleet,
     (name, census): (&Arc<str>, &Census),
     watch: &mut GroupWatch,
-    duty_started_ms: u64,
-    now_ms: u64,
-) -> Option<u64> {
+    duty_started_at: FleetTime,
+    now: FleetTime,
+) -> Option<FleetTime> {
     let group = fleet.group(name)?;
     let rollout = fleet.rollout(name)?;
     let candidate = rollout.candidate.as_ref()?;
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
     let open = fleet.open_rollout_to(name, candidate.hash).map(|open| &**open);
-    let since_ms = candidate.opened_at_ms.max(duty_started_ms);
-    let deadline_ms = since_ms.saturating_add(timeout_ms);
-    let counts_failures =
-        candidate.settled_at_ms.is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
+    let since = candidate.opened_at_fleet.max(duty_started_at);
+    let deadline = since + timeout_ms;
+    let counts_failures = candidate.settled_at.is_none_or(|settled_at| now <= settled_at + timeout_ms);
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
-    let (still_unhealthy, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
+    let (still_unhealthy, next_at) = watch.health.observe(&census.unhealthy, limit_ms, now);
     let members = watch.peak_size(candidate.hash, census.connected);
     // The rollout fails only after the timeout, because a slow collector may still recover, which clears its failure.
     let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
@@ -165,9 +169,9 @@ async fn advance_group(
     let decision =
         if counts_failures && let Some(count) = failures_to_count(fleet, group, candidate, members, still_unhealthy) {
             Decision::Move(count)
-        } else if all_failed && now_ms >= deadline_ms {
+        } else if all_failed && now >= deadline {
             Decision::Move(RolloutMove::Fail)
-        } else if candidate.settled_at_ms.is_some() {
+        } else if candidate.settled_at.is_some() {
             planner::wait(None, false)
         } else if let Some(record) = open
             && let Some(plan) = record.staged_plan()
@@ -177,10 +181,10 @@ async fn advance_group(
                 plan,
                 census: &census.staged,
                 rules: fleet.rollout_rules(),
-                since_ms,
-                now_ms,
-                wall_ms: lease.server().clock.wall_ms(),
-                offering_since_ms: candidate.opened_ms,
+                since,
+                now,
+                wall_time: lease.server().clock.wall_time(),
+                offering_since: candidate.opened_at,
             })
         } else if is_paused {
             planner::wait(None, false)
@@ -191,23 +195,23 @@ async fn advance_group(
                 has_record: open.is_some(),
                 candidate,
                 timeout_ms,
-                since_ms,
-                complete_since_ms: None,
-                now_ms,
+                since,
+                complete_since: None,
+                now,
             };
             watch.plan_slow_start(rollout.revision, input)
         };
-    let until_ms = match decision {
-        Decision::Wait { until_ms, .. } => until_ms,
+    let until = match decision {
+        Decision::Wait { until, .. } => until,
         Decision::Move(to) => {
             let retried = retried_agents(open, census, &to);
             // A committed step changes the fleet, which wakes the duty, so only a failed step needs a timer.
             let is_committed = execute_step(lease, rollout, candidate.hash, &retried, to).await;
-            return (!is_committed).then_some(now_ms + RETRY_MS);
+            return (!is_committed).then_some(now + RETRY_MS);
         }
     };
-    let fail_at_ms = all_failed.then_some(deadline_ms);
-    let checks = [until_ms, next_ms, census.staged.next_check_ms, fail_at_ms];
+    let fail_at = all_failed.then_some(deadline);
+    let checks = [until, next_at, census.staged.next_check_at, fail_at];
     checks.into_iter().flatten().min()
 }
 

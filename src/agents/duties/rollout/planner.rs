@@ -22,6 +22,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::RolloutMove;
 use ampora_raft::records::Candidate;
 use ampora_rollouts::phase::PAUSE_MS;
+use ampora_time::FleetTime;
 
 /// The size of the first batch, unless the group is small.
 pub const FIRST_BATCH: usize = 10;
@@ -72,11 +73,11 @@ pub struct PlannerInput<'a> {
     /// The time within which the agents of a batch must confirm the version.
     pub timeout_ms: u64,
     /// Fleet time at which the batch was opened or this duty started, whichever is later.
-    pub since_ms: u64,
+    pub since: FleetTime,
     /// Fleet time at which the batch was first seen to be complete.
-    pub complete_since_ms: Option<u64>,
+    pub complete_since: Option<FleetTime>,
     /// Fleet time.
-    pub now_ms: u64,
+    pub now: FleetTime,
 }
 
 /// The planner's decision.
@@ -87,7 +88,7 @@ pub enum Decision {
     /// No step is due yet.
     Wait {
         /// Fleet time of the next check; `None` if only a change of the fleet can make a step due.
-        until_ms: Option<u64>,
+        until: Option<FleetTime>,
         /// Whether the planner has stopped waiting for results from the current batch.
         is_complete: bool,
     },
@@ -143,24 +144,24 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
 fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     let total = input.members.len();
     let batch = count_batch(input);
-    let deadline_ms = input.since_ms.saturating_add(input.timeout_ms);
+    let deadline = input.since + input.timeout_ms;
     // The size is 0 until the first batch opens.
     let is_opened = input.candidate.size > 0;
-    let is_timed_out = is_opened && input.now_ms >= deadline_ms;
+    let is_timed_out = is_opened && input.now >= deadline;
     if batch.waiting > 0 && !is_timed_out {
-        return wait(Some(deadline_ms), false);
+        return wait(Some(deadline), false);
     }
     if total == 0 {
         return wait(None, true);
     }
-    let poll_deadline_ms = deadline_ms.min(input.since_ms.saturating_add(POLL_WAIT_MS));
-    if is_opened && batch.added > 0 && batch.added_polled == 0 && input.now_ms < poll_deadline_ms {
-        return wait(Some(poll_deadline_ms), false);
+    let poll_deadline = deadline.min(input.since + POLL_WAIT_MS);
+    if is_opened && batch.added > 0 && batch.added_polled == 0 && input.now < poll_deadline {
+        return wait(Some(poll_deadline), false);
     }
     if batch.covered == total && is_opened {
         let any_member = |status| input.members.iter().any(|member| member.status == status);
         if any_member(MemberStatus::NotPolled) && !is_timed_out {
-            return wait(Some(deadline_ms), true);
+            return wait(Some(deadline), true);
         }
         // A version that no agent runs is untested and must not settle.
         return if any_member(MemberStatus::Confirmed) {
@@ -171,13 +172,13 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     }
     let target = next_coverage(&batch, total, is_opened, is_timed_out).min(total);
     if target <= batch.covered {
-        return wait((is_opened && !is_timed_out).then_some(deadline_ms), true);
+        return wait((is_opened && !is_timed_out).then_some(deadline), true);
     }
     if is_opened {
-        let since_ms = input.complete_since_ms.unwrap_or(input.now_ms);
-        let pause_until_ms = since_ms.saturating_add(PAUSE_MS);
-        if input.now_ms < pause_until_ms {
-            return wait(Some(pause_until_ms), true);
+        let since = input.complete_since.unwrap_or(input.now);
+        let pause_until = since + PAUSE_MS;
+        if input.now < pause_until {
+            return wait(Some(pause_until), true);
         }
     }
     Decision::Move(RolloutMove::Batch {
@@ -186,8 +187,8 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     })
 }
 
-pub(super) fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
-    Decision::Wait { until_ms, is_complete }
+pub(super) fn wait(until: Option<FleetTime>, is_complete: bool) -> Decision {
+    Decision::Wait { until, is_complete }
 }
 
 fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {

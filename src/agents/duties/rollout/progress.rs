@@ -10,6 +10,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::ROLLOUT_NOTES_MAX;
 use ampora_raft::proposal::{NoteRollouts, RolloutNote, StageNote};
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState};
+use ampora_time::FleetTime;
 
 use super::census::Census;
 use super::{RETRY_MS, propose};
@@ -104,47 +105,47 @@ enum WaitingFor {
     /// The rollout has finished.
     Nothing,
     /// The rollout cannot finish before this fleet time.
-    Time(u64),
+    Time(FleetTime),
     /// The rollout is waiting for agents or an operator.
     AgentsOrOperator,
 }
 
-/// Determines what an open rollout is waiting for. `settled_ms` is when its version settled.
+/// Determines what an open rollout is waiting for. `settled_at` is when its version settled.
 fn waiting_for(
     open: &RolloutRecord,
     tally: ProgressCounts,
-    settled_ms: Option<u64>,
-    (timeout_ms, now_ms): (u64, u64),
+    settled_at: Option<FleetTime>,
+    (timeout_ms, now): (u64, FleetTime),
 ) -> WaitingFor {
-    let (from_ms, may_finish) = match open.state {
+    let (from, may_finish) = match open.state {
         // A version that no connected agent runs has not succeeded.
-        RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
+        RolloutState::Running => (settled_at, tally.confirmed > 0 || tally.connected == 0),
         RolloutState::RollingBack if tally.still_reporting == 0 => return WaitingFor::Nothing,
-        RolloutState::RollingBack => (Some(open.changed_at_ms), true),
+        RolloutState::RollingBack => (Some(open.changed_at_fleet), true),
         RolloutState::Paused
         | RolloutState::Succeeded
         | RolloutState::RolledBack
         | RolloutState::Cancelled
         | RolloutState::Replaced => (None, false),
     };
-    let Some(from_ms) = from_ms else {
+    let Some(from) = from else {
         return WaitingFor::AgentsOrOperator;
     };
-    let deadline_ms = from_ms.saturating_add(timeout_ms);
-    match (now_ms > deadline_ms, may_finish) {
-        (false, _) => WaitingFor::Time(deadline_ms.saturating_add(1)),
+    let deadline = from + timeout_ms;
+    match (now > deadline, may_finish) {
+        (false, _) => WaitingFor::Time(deadline + 1),
         (true, true) => WaitingFor::Nothing,
         (true, false) => WaitingFor::AgentsOrOperator,
     }
 }
 
 /// Returns the fleet time at which the version of an open rollout settled in its group.
-fn settled_ms(fleet: &Fleet, open: &RolloutRecord) -> Option<u64> {
+fn settled_at(fleet: &Fleet, open: &RolloutRecord) -> Option<FleetTime> {
     let candidate = fleet.rollout(&open.group)?.candidate.as_ref();
     let candidate = candidate.filter(|candidate| candidate.hash == open.to.hash);
-    let at_ms = candidate.and_then(|candidate| candidate.settled_at_ms);
+    let at = candidate.and_then(|candidate| candidate.settled_at);
     let is_settled = fleet.has_settled(open);
-    is_settled.then(|| at_ms.unwrap_or(open.changed_at_ms))
+    is_settled.then(|| at.unwrap_or(open.changed_at_fleet))
 }
 
 /// Proposes the changed progress of all open rollouts. Returns the time of the next check.
@@ -152,19 +153,19 @@ pub async fn propose_progress(
     lease: &LeaseGuard,
     fleet: &Fleet,
     groups: &BTreeMap<Arc<str>, Census>,
-    last_proposed_ms: &mut u64,
-    now_ms: u64,
-) -> Option<u64> {
+    last_proposed_at: &mut FleetTime,
+    now: FleetTime,
+) -> Option<FleetTime> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let (mut notes, mut wake_ms) = (Vec::new(), None::<u64>);
+    let (mut notes, mut wake_at) = (Vec::new(), None::<FleetTime>);
     for open in fleet.open_rollouts() {
         let Some(census) = groups.get(&open.group) else {
             continue;
         };
-        let settled_ms = settled_ms(fleet, open);
-        let waiting_for = waiting_for(open, census.tally, settled_ms, (timeout_ms, now_ms));
-        if let WaitingFor::Time(until_ms) = waiting_for {
-            wake_ms = Some(wake_ms.map_or(until_ms, |wake_ms| wake_ms.min(until_ms)));
+        let settled_at = settled_at(fleet, open);
+        let waiting_for = waiting_for(open, census.tally, settled_at, (timeout_ms, now));
+        if let WaitingFor::Time(until) = waiting_for {
+            wake_at = Some(wake_at.map_or(until, |wake_at| wake_at.min(until)));
         }
         let counts = census.tally.merged_into(open.counts, open.state);
         let stages = stage_notes(open, census);
@@ -174,26 +175,27 @@ pub async fn propose_progress(
         }
     }
     if notes.is_empty() {
-        return wake_ms;
+        return wake_at;
     }
-    let due_ms = last_proposed_ms.saturating_add(PROGRESS_INTERVAL_MS);
-    if now_ms < due_ms {
-        return Some(wake_ms.map_or(due_ms, |wake_ms| wake_ms.min(due_ms)));
+    let due_at = *last_proposed_at + PROGRESS_INTERVAL_MS;
+    if now < due_at {
+        return Some(wake_at.map_or(due_at, |wake_at| wake_at.min(due_at)));
     }
-    *last_proposed_ms = now_ms;
+    *last_proposed_at = now;
     let has_more = notes.len() > ROLLOUT_NOTES_MAX;
     // Finished rollouts go first: once their note is applied, they no longer take up space in progress entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
     let is_committed = propose(lease, "*", NoteRollouts { notes }).await;
-    let retry_ms = (has_more || !is_committed).then_some(now_ms + RETRY_MS);
-    [wake_ms, retry_ms].into_iter().flatten().min()
+    let retry_at = (has_more || !is_committed).then_some(now + RETRY_MS);
+    [wake_at, retry_at].into_iter().flatten().min()
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use ampora_raft::ids::{ConfigHash, RolloutId};
     use ampora_raft::records::{RolloutPlan, VersionRef};
+    use ampora_time::WallTime;
 
     use super::*;
 
@@ -205,16 +207,16 @@ pub(super) mod tests {
             to: VersionRef { configuration: "edge".into(), version: 1, hash: ConfigHash([1; 32]) },
             plan: RolloutPlan::AllAtOnce,
             started_by: "ada".into(),
-            started_ms: 0,
+            started_at: WallTime::ZERO,
             state,
             reason: "".into(),
-            changed_ms: 0,
-            changed_at_ms: 100,
+            changed_at: WallTime::ZERO,
+            changed_at_fleet: FleetTime::from_ms(100),
             counts: RolloutCounts { confirmed: 5, ..RolloutCounts::default() },
             failures: Vec::new(),
             first_batch: Vec::new(),
             stages: Vec::new(),
-            held_until_ms: None,
+            held_until: None,
             gate: None,
             inherits_offers: false,
         }
@@ -244,31 +246,48 @@ pub(super) mod tests {
     #[test]
     fn rollout_finishes_after_the_timeout_if_an_agent_runs_it() {
         let running = record(RolloutState::Running);
-        let at = |tally, settled_ms, now_ms| waiting_for(&running, tally, settled_ms, (60, now_ms));
+        let at = |tally, settled_at, now| waiting_for(&running, tally, settled_at, (60, now));
         let (empty, mut populated) = (ProgressCounts::default(), ProgressCounts::default());
         populated.connected = 2;
-        assert_eq!(at(empty, None, 900), WaitingFor::AgentsOrOperator, "the version has not settled");
-        assert_eq!(at(populated, Some(100), 160), WaitingFor::Time(161));
-        assert_eq!(at(populated, Some(100), 161), WaitingFor::AgentsOrOperator, "no agent runs the version");
-        assert_eq!(at(empty, Some(100), 161), WaitingFor::Nothing);
+        assert_eq!(
+            at(empty, None, FleetTime::from_ms(900)),
+            WaitingFor::AgentsOrOperator,
+            "the version has not settled"
+        );
+        assert_eq!(
+            at(populated, Some(FleetTime::from_ms(100)), FleetTime::from_ms(160)),
+            WaitingFor::Time(FleetTime::from_ms(161))
+        );
+        assert_eq!(
+            at(populated, Some(FleetTime::from_ms(100)), FleetTime::from_ms(161)),
+            WaitingFor::AgentsOrOperator,
+            "no agent runs the version"
+        );
+        assert_eq!(at(empty, Some(FleetTime::from_ms(100)), FleetTime::from_ms(161)), WaitingFor::Nothing);
         populated.confirmed = 1;
-        assert_eq!(at(populated, Some(100), 161), WaitingFor::Nothing);
+        assert_eq!(at(populated, Some(FleetTime::from_ms(100)), FleetTime::from_ms(161)), WaitingFor::Nothing);
         let paused = record(RolloutState::Paused);
-        assert_eq!(waiting_for(&paused, populated, Some(100), (60, 900)), WaitingFor::AgentsOrOperator);
+        assert_eq!(
+            waiting_for(&paused, populated, Some(FleetTime::from_ms(100)), (60, FleetTime::from_ms(900))),
+            WaitingFor::AgentsOrOperator
+        );
     }
 
     #[test]
     fn rollback_finishes_when_no_connected_agent_has_the_version() {
         let rolling_back = record(RolloutState::RollingBack);
         let mut tally = ProgressCounts { agents: 9, confirmed: 2, still_reporting: 1, ..ProgressCounts::default() };
-        assert_eq!(waiting_for(&rolling_back, tally, None, (60, 160)), WaitingFor::Time(161));
         assert_eq!(
-            waiting_for(&rolling_back, tally, None, (60, 161)),
+            waiting_for(&rolling_back, tally, None, (60, FleetTime::from_ms(160))),
+            WaitingFor::Time(FleetTime::from_ms(161))
+        );
+        assert_eq!(
+            waiting_for(&rolling_back, tally, None, (60, FleetTime::from_ms(161))),
             WaitingFor::Nothing,
             "a stuck agent should not delay the end beyond the timeout"
         );
         tally.still_reporting = 0;
-        assert_eq!(waiting_for(&rolling_back, tally, None, (60, 101)), WaitingFor::Nothing);
+        assert_eq!(waiting_for(&rolling_back, tally, None, (60, FleetTime::from_ms(101))), WaitingFor::Nothing);
         let counts = tally.merged_into(rolling_back.counts, rolling_back.state);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::Quarantined;
+use ampora_time::WallTime;
 use ampora_view::redact;
 
 /// The age below which a quarantine counts as new in the first check after the duty starts on this node.
@@ -20,20 +21,20 @@ const RECENT_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub struct QuarantineTracker {
     /// The group, version and start time of each known quarantine; `None` before the first check.
-    seen: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,
+    seen: Option<BTreeSet<(Arc<str>, ConfigHash, WallTime)>>,
 }
 
 impl QuarantineTracker {
     /// Returns the quarantines that are new since the previous call, with their groups.
-    pub fn take_new(&mut self, fleet: &Fleet, wall_ms: u64) -> Vec<(Arc<str>, Quarantined)> {
+    pub fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
         let previously_seen = self.seen.take();
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
         for rollout in fleet.rollouts() {
             for quarantine in &rollout.quarantined {
-                let key = (rollout.group.clone(), quarantine.version.hash, quarantine.since_ms);
+                let key = (rollout.group.clone(), quarantine.version.hash, quarantine.since);
                 let is_new = match &previously_seen {
                     Some(previously_seen) => !previously_seen.contains(&key),
-                    None => quarantine.since_ms.saturating_add(RECENT_MS) > wall_ms,
+                    None => quarantine.since + RECENT_MS > wall_time,
                 };
                 seen.insert(key);
                 if is_new {
@@ -46,8 +47,8 @@ impl QuarantineTracker {
     }
 
     /// Logs a warning for each new quarantine.
-    pub fn log_new(&mut self, fleet: &Fleet, wall_ms: u64) {
-        for (group, quarantine) in self.take_new(fleet, wall_ms) {
+    pub fn log_new(&mut self, fleet: &Fleet, wall_time: WallTime) {
+        for (group, quarantine) in self.take_new(fleet, wall_time) {
             tracing::warn!(
                 group = &*group,
                 version = %format_args!("{}@{}", quarantine.version.configuration, quarantine.version.version),

@@ -3,6 +3,7 @@
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{AgentRecord, Group, ReleaseReason, RolloutRecord};
 use ampora_rollouts::coverage::Coverage;
+use ampora_time::FleetTime;
 
 use super::health::UNHEALTHY_MS;
 use super::progress::{MemberProgress, ProgressCounts};
@@ -15,7 +16,7 @@ pub(crate) struct StageCensus {
     /// The members that the opened stages cover, and those that are left for later stages.
     pub(super) coverage: Coverage,
     /// The earliest fleet time at which an agent that lost its connection starts to count as `disconnected`.
-    pub(super) next_check_ms: Option<u64>,
+    pub(super) next_check_at: Option<FleetTime>,
 }
 
 /// The members of one stage.
@@ -54,7 +55,7 @@ impl StageCensus {
         (group, open): (&Group, &RolloutRecord),
         record: &AgentRecord,
         member: MemberProgress,
-        now_ms: u64,
+        now: FleetTime,
     ) {
         let Some(plan) = open.staged_plan() else {
             return;
@@ -71,7 +72,7 @@ impl StageCensus {
             return;
         };
         let left_before_stage = record.session.is_none()
-            && record.released().is_none_or(|release| release.wall_ms < stored_stage.opened_ms);
+            && record.released().is_none_or(|release| release.wall_time < stored_stage.opened_at);
         stage.members += u32::from(member.stage.is_some());
         if member.stage.is_some() && !left_before_stage {
             stage.tally.add(member);
@@ -84,7 +85,7 @@ impl StageCensus {
         // The agents of a node that has died or shut down are about to connect to another one.
         let release = record
             .released()
-            .filter(|release| record.session.is_none() && release.at_ms >= stored_stage.counted_since_at_ms);
+            .filter(|release| record.session.is_none() && release.at >= stored_stage.counted_since_fleet);
         let reason = release.map(|release| release.reason);
         let is_result_expected =
             record.session.is_some() || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
@@ -100,11 +101,11 @@ impl StageCensus {
             return;
         };
         stage.lost += 1;
-        let deadline_ms = lost_session.at_ms.saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
-        if now_ms >= deadline_ms {
+        let deadline = lost_session.at + UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms);
+        if now >= deadline {
             stage.disconnected += 1;
         } else {
-            self.next_check_ms = Some(deadline_ms.min(self.next_check_ms.unwrap_or(u64::MAX)));
+            self.next_check_at = Some(deadline.min(self.next_check_at.unwrap_or(FleetTime::MAX)));
         }
     }
 }

@@ -32,7 +32,7 @@ pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
     let server = lease.server();
     let mut tracker = QuarantineTracker::default();
     loop {
-        let new = tracker.take_new(&server.consensus.view().fleet, server.clock.wall_ms());
+        let new = tracker.take_new(&server.consensus.view().fleet, server.clock.wall_time());
         for (group, quarantine) in new {
             let lineage = server.consensus.view().fleet.meta().lineage;
             post_with_retries(url.expose(), &notification(lineage, &group, &quarantine)).await;
@@ -45,8 +45,8 @@ fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
     let (configuration, version) = (&quarantine.version.configuration, quarantine.version.version);
     json!({
         "type": "version.quarantined",
-        "id": format!("{group}/{configuration}@{version}/{}", quarantine.since_ms),
-        "at": rfc3339(quarantine.since_ms),
+        "id": format!("{group}/{configuration}@{version}/{}", quarantine.since.as_ms()),
+        "at": rfc3339(quarantine.since),
         "cluster_id": format!("{lineage:032x}"),
         "group": group,
         "configuration": configuration,

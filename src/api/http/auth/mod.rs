@@ -126,7 +126,7 @@ fn authenticate_browser<B>(api: &Api, request: &http::Request<B>) -> Result<Opti
 
 /// Records a failed authentication attempt. Fails with 429 if the client has made too many.
 pub(crate) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
-    let result = api.failed_attempts.record_failure(client.0, api.backend.now().boot_ms);
+    let result = api.failed_attempts.record_failure(client.0, api.backend.now().boot_time);
     result.map_err(|too_many| {
         Problem::new(Code::TooManyAttempts, "too many invalid tokens came from this address")
             .header(header::RETRY_AFTER, HeaderValue::from(too_many.retry_after_seconds))
@@ -158,7 +158,7 @@ pub(crate) fn token_with_id(api: &Api, id: &str) -> Option<Arc<Token>> {
 }
 
 fn is_unexpired(api: &Api, view: &View, token: &Token) -> bool {
-    let now = view.fleet.deadline_time(api.backend.now().fleet_ms);
+    let now = view.fleet.deadline_time(api.backend.now().fleet_time);
     token.expires_at.is_none_or(|at| now < at)
 }
 

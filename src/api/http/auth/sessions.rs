@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_raft::proposal::{ChangeBrowserSessions, Origin, Proposal};
 use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 use parking_lot::Mutex;
 
 use crate::Api;
@@ -40,8 +40,8 @@ impl SessionScope {
     pub(crate) fn now(self, api: &Api) -> DeadlineTime {
         let now = api.backend.now();
         match self {
-            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_ms),
-            SessionScope::Node => DeadlineTime::from_ms(now.boot_ms),
+            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_time),
+            SessionScope::Node => DeadlineTime::from_ms(now.boot_time.as_ms()),
         }
     }
 

@@ -63,7 +63,7 @@ async fn list(
     reader: ReadRequest,
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
-    let since_ms = since.map(|text| parse_time_parameter(text, "/query/since")).transpose()?;
+    let earliest = since.map(|text| parse_time_parameter(text, "/query/since")).transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
     let page = PageRequest::new(LIST_ACTIVITY.signature.path, query.limit.as_deref(), &filters)?;
     let after = page.after(query.r#continue.as_deref())?;
@@ -75,9 +75,9 @@ async fn list(
         let Ok(Some(record)) = read.row else {
             return ScanStep::Skip;
         };
-        let since_ms = since_ms.unwrap_or(0);
-        if record.at_ms < since_ms {
-            let is_beyond_skew = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
+        let earliest = earliest.unwrap_or_default();
+        if record.at < earliest {
+            let is_beyond_skew = record.at + CLOCK_SKEW_MAX_MS < earliest;
             return if is_beyond_skew { ScanStep::End } else { ScanStep::Skip };
         }
         let activity = describe(&record, is_admin);
@@ -105,7 +105,7 @@ fn describe(record: &AuditRecord, is_admin: bool) -> Activity {
     Activity {
         action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
         actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
-        at: rfc3339(record.at_ms),
+        at: rfc3339(record.at),
         before: is_admin.then(|| redacted_state(&record.before)),
         from: is_admin.then(|| Arc::clone(&record.from)),
         id: record.seq.to_string(),

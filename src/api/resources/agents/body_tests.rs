@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::records::{self, AgentUpdate};
+use ampora_time::WallTime;
 use serde_json::json;
 
 use crate::testing::TestApp;
@@ -48,7 +49,7 @@ async fn health_and_components_come_from_their_bodies() {
         precedes_offer: false,
         status: Arc::from("ok"),
         last_error: Arc::from(""),
-        since_ms: 0,
+        since: WallTime::ZERO,
         body,
     };
     app.report(

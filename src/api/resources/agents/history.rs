@@ -7,6 +7,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
+use ampora_time::WallTime;
 use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
@@ -27,7 +28,7 @@ fn history_item(item: Item) -> HistoryItem {
     let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
     redact::json(&mut body);
     HistoryItem {
-        at: rfc3339(item.position.at_ms),
+        at: rfc3339(item.position.at),
         node: item.node.0,
         seq: item.position.seq,
         stream: item.position.stream.to_string(),
@@ -48,13 +49,13 @@ pub(super) async fn history(
         query.limit.as_deref(),
         &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
     )?;
-    let (since_ms, until_ms) = parse_time_range(&query)?;
+    let (since, until) = parse_time_range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
     let below = below.map(|key| decode_position(&page, &key)).transpose()?;
     let history_query = Query {
         agent,
-        since_ms,
-        until_ms,
+        since,
+        until,
         kinds: parse_kinds(query.kind.as_deref())?,
         below,
         limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
@@ -80,13 +81,13 @@ pub(super) async fn history(
 
 /// Returns whether history has any event for an agent.
 async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
-    let any_event = Query { agent, since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 1 };
+    let any_event = Query { agent, since: None, until: None, kinds: Vec::new(), below: None, limit: 1 };
     let found = api.backend.history(any_event).await.map_err(history_error)?;
     Ok(!found.page.items.is_empty())
 }
 
 /// Parses `since` and `until` and checks their order.
-fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
+fn parse_time_range(query: &HistoryQuery) -> Result<(Option<WallTime>, Option<WallTime>), Problem> {
     let parse_time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
         text.map(|text| parse_time_parameter(text, pointer)).transpose()
@@ -120,7 +121,7 @@ fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {
 
 fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
     let mut key = [0; POSITION_BYTES];
-    key[..8].copy_from_slice(&position.at_ms.to_be_bytes());
+    key[..8].copy_from_slice(&position.at.as_ms().to_be_bytes());
     key[8..24].copy_from_slice(&position.stream.0.to_be_bytes());
     key[24..].copy_from_slice(&position.seq.to_be_bytes());
     key
@@ -131,7 +132,7 @@ fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> 
     let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.invalid_token())?;
     let seq = seq.try_into().map_err(|_| page.invalid_token())?;
     Ok(Position {
-        at_ms: u64::from_be_bytes(*at),
+        at: WallTime::from_ms(u64::from_be_bytes(*at)),
         stream: StreamId(u128::from_be_bytes(*stream)),
         seq: u64::from_be_bytes(seq),
     })

@@ -2,11 +2,12 @@
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::ReleaseReason;
+use ampora_time::{BootTime, FleetTime};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::backend::Now;
-use crate::testing::{TestApp, TestResponse, WALL_MS};
+use crate::testing::{TestApp, TestResponse, WALL_TIME};
 
 async fn put_labels(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
     let path = format!("/agents/{uid}/labels{query}");
@@ -153,7 +154,11 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     let stale = forget(&app, uid, "b").await;
     let stale = stale.problem(409, "agent_connected");
     assert!(stale["detail"].as_str().unwrap().contains("stale"));
-    app.set_now(Now { boot_ms: 1_000, wall_ms: WALL_MS, fleet_ms: 100_000 });
+    app.set_now(Now {
+        boot_time: BootTime::from_ms(1_000),
+        wall_time: WALL_TIME,
+        fleet_time: FleetTime::from_ms(100_000),
+    });
     let forgotten = forget(&app, uid, "c").await;
     assert_eq!((forgotten.status.as_u16(), forgotten.body.len()), (204, 0));
     app.get(&format!("/agents/{uid}")).await.problem(404, "agent_not_found");

@@ -20,7 +20,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
 fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
-    let last_change_ms = snapshot.items.iter().map(|item| item.position.at_ms).max();
+    let last_change = snapshot.items.iter().map(|item| item.position.at).max();
     // Events are in order, so the last connect or disconnect determines the state.
     let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
     let last_connection_event = kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
@@ -52,7 +52,7 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
         config_status: take_body(EventKind::ConfigStatus),
         effective_config: take_body(EventKind::EffectiveConfig),
         packages: take_body(EventKind::Packages),
-        last_change: rfc3339(last_change_ms.unwrap_or(0)),
+        last_change: rfc3339(last_change.unwrap_or_default()),
     }
 }
 
@@ -65,7 +65,7 @@ fn parse_body(item: Item) -> Value {
 
 /// Lists agents at a past time.
 pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<PastAgentList, Problem> {
-    let at_ms = parse_time_parameter(at, "/query/at")?;
+    let time = parse_time_parameter(at, "/query/at")?;
     for (value, pointer) in criteria_parameters(query) {
         if value.is_some() {
             let text = "filters cannot be combined with `at`";
@@ -78,7 +78,7 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
     let after = after.map(parse_uid).transpose()?;
     let view = api.backend.view();
     let limit = u16::try_from(page.limit).unwrap_or(u16::MAX);
-    let response = api.backend.fleet_at(at_ms, after, limit);
+    let response = api.backend.fleet_at(time, after, limit);
     let found = response.await.map_err(history_error)?;
     let agents = found.agents;
     let items = heavy(move || agents.into_iter().map(past_agent).collect());
@@ -87,7 +87,7 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
         items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
         complete: found.complete,
-        at: rfc3339(at_ms),
+        at: rfc3339(time),
     })
 }
 

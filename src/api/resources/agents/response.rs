@@ -63,14 +63,14 @@ impl<'a> AgentPresenter<'a> {
 
     /// Returns the time of the agent's last message, and whether it is exact.
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
-        let local_ms = self.presence(record).map(|presence| presence.last_seen_ms);
-        let remote_ms = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen_ms);
+        let local = self.presence(record).map(|presence| presence.last_seen);
+        let remote = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen);
         // The time at which the session ended also counts as exact, unless it ended because the owner died.
         let released = record
             .released()
             .filter(|released| record.session.is_none() && released.reason != ReleaseReason::OwnerDied);
-        let exact_ms = local_ms.or(remote_ms).or(released.map(|released| released.wall_ms));
-        (rfc3339(exact_ms.unwrap_or(record.last_change_ms)), exact_ms.is_some())
+        let exact = local.or(remote).or(released.map(|released| released.wall_time));
+        (rfc3339(exact.unwrap_or(record.last_change)), exact.is_some())
     }
 
     /// Returns the connection state of an agent.
@@ -113,15 +113,15 @@ impl<'a> AgentPresenter<'a> {
                 last_error: redact::shared(&health.last_error),
                 component: self.api.state::<FaultCache>().get(record),
                 hint: failure::health_hint(record.uid, &health.last_error),
-                since: rfc3339(health.since_ms),
+                since: rfc3339(health.since),
             }),
             config: self.config(record, state),
             packages: packages(record),
             group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
-            first_seen: rfc3339(record.first_seen_ms),
+            first_seen: rfc3339(record.first_seen),
             last_seen,
             last_seen_exact,
-            last_change: rfc3339(record.last_change_ms),
+            last_change: rfc3339(record.last_change),
             dry_run: None,
             would_change: None,
             region: None,

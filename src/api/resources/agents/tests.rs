@@ -9,6 +9,7 @@ use ampora_raft::records::{
     self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, VersionRef,
 };
 use ampora_rest::agents::{AgentState, ConfigCondition as Condition};
+use ampora_time::{FleetTime, WallTime};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -16,8 +17,12 @@ use super::failure::hint;
 use crate::http::backend::{NodeHealth, SubsystemHealth};
 use crate::testing::{CAPABILITIES, TestApp};
 
-const CONTEXT: StateContext =
-    StateContext { fleet_ms: 500_000, wall_ms: 1_000_000, ttl_ms: 10_000, starting_node: None };
+const CONTEXT: StateContext = StateContext {
+    fleet_time: FleetTime::from_ms(500_000),
+    wall_time: WallTime::from_ms(1_000_000),
+    ttl_ms: 10_000,
+    starting_node: None,
+};
 
 /// Returns the record of a new agent, without a session.
 fn record() -> AgentRecord {
@@ -40,7 +45,8 @@ fn released_agent_is_stale_only_after_a_drain() {
         (ReleaseReason::Drained, 460_000, AgentState::Disconnected),
         (ReleaseReason::OwnerDied, 500_000, AgentState::Disconnected),
     ] {
-        record.released = Some(Box::new(Released { reason, at_ms, wall_ms: 0, last_sequence: None }));
+        let at = FleetTime::from_ms(at_ms);
+        record.released = Some(Box::new(Released { reason, at, wall_time: WallTime::ZERO, last_sequence: None }));
         let state = CONTEXT.state(&Fleet::default(), &record);
         assert_eq!(state, expected, "{reason:?} {at_ms}");
     }
@@ -107,7 +113,7 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
             precedes_offer: false,
             status: Arc::from("StatusRecoverableError"),
             last_error: Arc::from("GET http://u:hunter2@h failed"),
-            since_ms: 0,
+            since: WallTime::ZERO,
             body: None,
         }),
         packages: Some(PackageAggregate { offered_hash: vec![0xab], installed: 1, pending: 2, failed: 3 }),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ampora_raft::records::AuditRecord;
 use ampora_rest::audit::{AuditList, AuditQuery, LIST_AUDIT, VERIFY_AUDIT};
+use ampora_time::WallTime;
 use axum::Json;
 use axum::extract::State;
 
@@ -50,8 +51,8 @@ struct AuditFilter {
     actor: Option<String>,
     action: Option<String>,
     target: Option<String>,
-    since_ms: Option<u64>,
-    until_ms: Option<u64>,
+    since: Option<WallTime>,
+    until: Option<WallTime>,
 }
 
 impl AuditFilter {
@@ -64,8 +65,8 @@ impl AuditFilter {
             actor: query.actor.clone(),
             action: query.action.clone(),
             target: query.target.clone(),
-            since_ms: parse_time(&query.since, "/query/since")?,
-            until_ms: parse_time(&query.until, "/query/until")?,
+            since: parse_time(&query.since, "/query/since")?,
+            until: parse_time(&query.until, "/query/until")?,
         })
     }
 
@@ -74,8 +75,8 @@ impl AuditFilter {
         accepts(&self.actor, &record.actor)
             && accepts(&self.action, &record.action)
             && accepts(&self.target, &record.target)
-            && self.since_ms.is_none_or(|since| record.at_ms >= since)
-            && self.until_ms.is_none_or(|until| record.at_ms < until)
+            && self.since.is_none_or(|since| record.at >= since)
+            && self.until.is_none_or(|until| record.at < until)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use ampora_raft::proposal::{NoteClock, Proposal, TrimAudit};
 use ampora_raft::records::{AgentUpdate, Health, Role};
-use ampora_raft::time::DeadlineTime;
+use ampora_time::{DeadlineTime, WallTime};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::backend::ProposeError;
-use crate::testing::{TestApp, TestResponse, WALL_MS};
+use crate::testing::{TestApp, TestResponse, WALL_TIME};
 
 async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
     let path = format!("/api/v1{path}");
@@ -42,7 +42,7 @@ async fn record_includes_all_hashed_fields() {
             "selector": "env=prod"})
     };
     let expected = json!({
-        "seq": 2, "index": newest["index"], "at": "2023-11-14T22:13:20.000Z", "at_ms": WALL_MS,
+        "seq": 2, "index": newest["index"], "at": "2023-11-14T22:13:20.000Z", "at_ms": WALL_TIME,
         "deadline_ms": 5_000, "actor": "operator", "from": "127.0.0.1", "request_id": "r-1@operator",
         "token_id": "operator",
         "action": "group.put", "target": "edge", "before": group(5, &oldest["index"]),
@@ -189,7 +189,7 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         precedes_offer: false,
         status: "".into(),
         last_error: "".into(),
-        since_ms: 0,
+        since: WallTime::ZERO,
         body: Some(app.store_json(tree.clone())),
     };
     app.report(uid, AgentUpdate { effective: Some(effective), health: Some(health), ..AgentUpdate::default() });
@@ -220,13 +220,13 @@ async fn downtime_counts_toward_token_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
     // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
-    let new_leader = |wall_ms| Proposal::NoteClock(NoteClock { begins: true, wall_ms });
-    app.apply(new_leader(WALL_MS));
+    let new_leader = |wall_time| Proposal::NoteClock(NoteClock { begins: true, wall_time });
+    app.apply(new_leader(WALL_TIME));
     app.add_token("short", Role::Viewer, Some(DeadlineTime::from_ms(5_000 + HOUR_MS)));
     let request = || app.request(Method::GET, "/api/v1/groups").role("short").send();
     assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);
     assert_eq!(request().await.status, 200, "wall time alone does not expire a token");
-    app.apply(new_leader(WALL_MS + HOUR_MS));
+    app.apply(new_leader(WALL_TIME + HOUR_MS));
     request().await.problem(401, "unauthenticated");
 }

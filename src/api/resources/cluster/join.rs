@@ -85,8 +85,8 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         id: id.clone(),
         hash,
         uses,
-        expires_at: view.fleet.deadline_time(now.fleet_ms) + ttl_ms,
-        created_ms: now.wall_ms,
+        expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,
+        created_at: now.wall_time,
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
@@ -96,7 +96,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     let fleet = api.backend.view().fleet;
     let stored = fleet.join_tokens().find(|token| token.id == stored_id);
     // If a request is replayed after its token was removed, report the token as expiring now.
-    let expires_at = rfc3339(stored.map_or(now.wall_ms, |token| token.created_ms + ttl_ms));
+    let expires_at = rfc3339(stored.map_or(now.wall_time, |token| token.created_at + ttl_ms));
     // A replayed request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| new_token.encode());
     let first_address = new_token.addresses.first().map_or("", |address| &**address);

@@ -56,12 +56,12 @@ async fn delete(
 }
 
 fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
-    let deadline_time = view.fleet.deadline_time(now.fleet_ms);
+    let deadline_time = view.fleet.deadline_time(now.fleet_time);
     let is_spent = token.redeemed.len() >= token.uses as usize;
     JoinTokenSummary {
-        created_at: rfc3339(token.created_ms),
+        created_at: rfc3339(token.created_at),
         created_by: token.created_by.clone(),
-        expires_at: rfc3339(token.expires_at.to_wall_ms(deadline_time, now.wall_ms)),
+        expires_at: rfc3339(token.expires_at.to_wall_time(deadline_time, now.wall_time)),
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),
         state: match token.expires_at <= deadline_time {

@@ -6,6 +6,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Lease;
 use ampora_rest::cluster::{LIST_LEASES, LeaseList, NamedLease};
 use ampora_rest::paging::NoQuery;
+use ampora_time::FleetTime;
 use axum::Json;
 use axum::extract::State;
 
@@ -28,21 +29,21 @@ async fn list(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<LeaseList>, Problem> {
     let view = api.backend.view();
-    let now_ms = api.backend.now().fleet_ms;
+    let now = api.backend.now().fleet_time;
     let leases = view.fleet.leases();
     Ok(Json(LeaseList {
         applied_index: view.applied_index,
-        items: leases.map(|lease| describe_lease(&view.fleet, lease, now_ms)).collect(),
+        items: leases.map(|lease| describe_lease(&view.fleet, lease, now)).collect(),
     }))
 }
 
-fn describe_lease(fleet: &Fleet, lease: &Lease, now_ms: u64) -> NamedLease {
+fn describe_lease(fleet: &Fleet, lease: &Lease, now: FleetTime) -> NamedLease {
     let held = fleet.is_lease_held(lease);
     // A named lease expires with its holder's liveness lease. While `ttl_ms` is 0, that lease has no expiry.
     let liveness = fleet.liveness(lease.node).filter(|liveness| held && liveness.ttl_ms > 0);
     NamedLease {
         epoch: lease.epoch.0,
-        expires_in_ms: liveness.map(|liveness| liveness.expires_ms.saturating_sub(now_ms)),
+        expires_in_ms: liveness.map(|liveness| liveness.expires_at.ms_since(now)),
         fence: lease.fence.0,
         held,
         name: lease.name.clone(),

@@ -15,6 +15,7 @@ use ampora_raft::proposal::{NoteSnapshot, SnapshotStep};
 use ampora_rest::paging::NoQuery;
 use ampora_rest::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
 use ampora_storage::backup::{self, BodyRemoved, Header};
+use ampora_time::{BootTime, WallTime};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -54,8 +55,8 @@ struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
     agent_count: usize,
-    expires_boot_ms: u64,
-    expires_wall_ms: u64,
+    expires_at: BootTime,
+    expires_at_wall: WallTime,
 }
 
 impl Snapshots {
@@ -68,10 +69,10 @@ impl Snapshots {
         }
     }
 
-    /// Drops the snapshots that have expired at `boot_ms`, then returns the snapshot with the given ID.
-    fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
+    /// Drops the snapshots that have expired at `boot_time`, then returns the snapshot with the given ID.
+    fn get(&self, id: &str, boot_time: BootTime) -> Option<Arc<RetainedSnapshot>> {
         let mut snapshots = self.retained.lock();
-        snapshots.retain(|retained| retained.expires_boot_ms > boot_ms);
+        snapshots.retain(|retained| retained.expires_at > boot_time);
         snapshots.iter().find(|retained| retained.header.id == id).cloned()
     }
 }
@@ -84,7 +85,7 @@ impl Api {
         loop {
             tokio::select! {
                 // Any lookup drops the expired snapshots.
-                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_ms)),
+                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_time)),
                 () = stop.cancelled() => return,
             }
         }
@@ -130,7 +131,7 @@ async fn take(
     let id = snapshot_id(&write);
     let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
     write.propose(&api, note).await?;
-    let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_ms) {
+    let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_time) {
         Some(retained) => retained,
         None => {
             let retained = Arc::new(capture(&api, id));
@@ -164,11 +165,11 @@ fn capture(api: &Api, id: String) -> RetainedSnapshot {
     let lifetime = api.settings.limits.snapshot_lifetime;
     let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     RetainedSnapshot {
-        header: Header::new(id, &view.fleet, view.applied_index, api.backend.status().node, now.wall_ms),
+        header: Header::new(id, &view.fleet, view.applied_index, api.backend.status().node, now.wall_time),
         agent_count: view.fleet.agents_len(),
         fleet: view.fleet,
-        expires_boot_ms: now.boot_ms.saturating_add(lifetime_ms),
-        expires_wall_ms: now.wall_ms.saturating_add(lifetime_ms),
+        expires_at: now.boot_time + lifetime_ms,
+        expires_at_wall: now.wall_time + lifetime_ms,
     }
 }
 
@@ -177,8 +178,8 @@ fn describe_snapshot(retained: &RetainedSnapshot) -> Snapshot {
     Snapshot {
         agents: retained.agent_count,
         applied_index: header.applied_index,
-        created_at: rfc3339(header.created_ms),
-        expires_at: rfc3339(retained.expires_wall_ms),
+        created_at: rfc3339(header.created_at),
+        expires_at: rfc3339(retained.expires_at_wall),
         id: header.id.clone(),
         lineage: format!("{:032x}", header.lineage),
         node_id: header.node.0,
@@ -193,7 +194,7 @@ async fn read(
     PathParams(id): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
-    let snapshot = api.state::<Snapshots>().get(&id, api.backend.now().boot_ms).ok_or_else(|| {
+    let snapshot = api.state::<Snapshots>().get(&id, api.backend.now().boot_time).ok_or_else(|| {
         Problem::new(
             Code::SnapshotNotFound,
             "the snapshot has expired or was not taken on this node: take a new one here",

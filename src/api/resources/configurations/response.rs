@@ -28,7 +28,7 @@ pub(crate) fn configuration_summary(
         hash: newest.map(|version| version.hash.to_string()),
         name: configuration.name.clone(),
         newest: configuration.newest,
-        updated_at: newest.map(|version| rfc3339(version.created_ms)),
+        updated_at: newest.map(|version| rfc3339(version.created_at)),
         updated_by: newest.map(|version| version.created_by.clone()),
         used_by,
         versions_count: configuration.versions.len(),
@@ -65,7 +65,7 @@ pub(super) fn version_body(name: &Arc<str>, version: &Version) -> rest::Version 
     });
     rest::Version {
         comment: redact::shared(&version.comment),
-        created_at: rfc3339(version.created_ms),
+        created_at: rfc3339(version.created_at),
         created_by: version.created_by.clone(),
         files: files.collect(),
         hash: version.hash.to_string(),

@@ -33,7 +33,7 @@ pub(crate) fn summarize(dispatch: &Dispatch) -> DispatchSummary {
     let bulk = dispatch.target.bulk();
     let (state, finished_at) = match dispatch.state {
         DispatchState::Expanding { .. } | DispatchState::Active => (rest::DispatchState::Active, None),
-        DispatchState::Done { finished_ms, .. } => (rest::DispatchState::Done, Some(rfc3339(finished_ms))),
+        DispatchState::Done { finished_at, .. } => (rest::DispatchState::Done, Some(rfc3339(finished_at))),
     };
     DispatchSummary {
         action: action_body(&dispatch.action),
@@ -45,10 +45,10 @@ pub(crate) fn summarize(dispatch: &Dispatch) -> DispatchSummary {
             sent: counts.sent,
             succeeded: counts.succeeded,
         },
-        created_at: rfc3339(dispatch.created_ms),
+        created_at: rfc3339(dispatch.created_at),
         created_by: dispatch.created_by.clone(),
         expanding: matches!(dispatch.state, DispatchState::Expanding { .. }),
-        expires_at: rfc3339(dispatch.expires_wall_ms),
+        expires_at: rfc3339(dispatch.expires_at_wall),
         finished_at,
         id: dispatch.id.to_string(),
         state,
@@ -122,10 +122,10 @@ pub(crate) fn describe_delivery(view: &View, delivery: &Delivery) -> rest::Deliv
     rest::Delivery {
         agent: delivery.agent,
         error: delivery_error(&delivery.state),
-        finished_at: delivery.finished_ms.map(rfc3339),
+        finished_at: delivery.finished_at.map(rfc3339),
         owner_node: owner.map(|node| node.0),
-        queued_at: rfc3339(delivery.queued_ms),
-        sent_at: delivery.sent_ms.map(rfc3339),
+        queued_at: rfc3339(delivery.queued_at),
+        sent_at: delivery.sent_at.map(rfc3339),
         state: delivery_state(&delivery.state).into(),
     }
 }

@@ -109,7 +109,7 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
     EventBatch {
         from,
         id,
-        wall_ms: new.now.wall_ms,
+        wall_time: new.now.wall_time,
         has_unlogged_changes: has_unlogged_changes && !builder.events.is_empty(),
         may_omit_changes: !is_journal_complete || !builder.unreported.keys().all(is_unlisted_agent),
         events: builder.events,
@@ -127,7 +127,7 @@ struct BatchBuilder<'a> {
 
 impl BatchBuilder<'_> {
     fn add(&mut self, kind: LiveKind, object: &impl serde::Serialize) {
-        self.events.push(LiveEvent::new(kind, self.new.now.wall_ms, object));
+        self.events.push(LiveEvent::new(kind, self.new.now.wall_time, object));
     }
 
     fn add_cluster_events(&mut self) {
@@ -180,7 +180,7 @@ impl BatchBuilder<'_> {
             if let Some(group) = new.group(&name) {
                 let member_counts = member_counts.remove(&name).unwrap_or_default();
                 let item = |role| groups::group_body(new, group, &member_counts, role);
-                self.events.push(LiveEvent::by_role(LiveKind::GroupChanged, now.wall_ms, item));
+                self.events.push(LiveEvent::by_role(LiveKind::GroupChanged, now.wall_time, item));
             } else {
                 self.add(LiveKind::GroupDeleted, &json!({"name": name}));
             }
@@ -196,7 +196,7 @@ impl BatchBuilder<'_> {
         for (id, agent) in new.changed_deliveries(old) {
             if let Some(delivery) = new.delivery(id, agent) {
                 let item = dispatches::response::describe_delivery(&self.new.view, delivery);
-                self.events.push(LiveEvent::delivery(id, self.new.now.wall_ms, &item));
+                self.events.push(LiveEvent::delivery(id, self.new.now.wall_time, &item));
             }
         }
         for id in new.changed_dispatches(old) {

@@ -14,6 +14,7 @@ use ampora_raft::ids::DispatchId;
 use ampora_raft::records::Role;
 use ampora_regions::frames::is_shared;
 use ampora_rest::events::{EventsQuery, LiveKind, STREAM_EVENTS};
+use ampora_time::BootTime;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -122,8 +123,8 @@ async fn subscribe(
     let region_watch =
         selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), selection);
-    let last_write_ms = api.backend.now().boot_ms;
-    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_ms, _slot: slot };
+    let last_write_at = api.backend.now().boot_time;
+    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _slot: slot };
     let chunks = stream::unfold(state, |mut state| async move { Some((state.next().await?, state)) });
     let chunks = stream::iter([first_chunk]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
@@ -141,8 +142,8 @@ struct OpenStream {
     region_watch: Option<RegionWatch>,
     /// The event id after which the stream resumes. It is `None` once the stream has resumed.
     after: Option<String>,
-    /// The time at which the last chunk was sent, in milliseconds since boot.
-    last_write_ms: u64,
+    /// The time at which the last chunk was sent.
+    last_write_at: BootTime,
     /// Counts this stream toward the limit of open streams until it is dropped.
     _slot: OwnedSemaphorePermit,
 }
@@ -161,9 +162,10 @@ impl OpenStream {
             }
             let now = self.api.backend.now();
             // The time until the next keep-alive is due.
-            let wait_ms = (self.last_write_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
-            let region_events = self.region_watch.as_mut().and_then(|watch| watch.take_changes(&self.api, now.wall_ms));
-            let chunk = match region_events.or_else(|| self.subscription.read(now.wall_ms)) {
+            let wait_ms = (self.last_write_at + KEEP_ALIVE_MS).ms_since(now.boot_time);
+            let region_events =
+                self.region_watch.as_mut().and_then(|watch| watch.take_changes(&self.api, now.wall_time));
+            let chunk = match region_events.or_else(|| self.subscription.read(now.wall_time)) {
                 Some(chunk) if !chunk.is_empty() => chunk,
                 _ if wait_ms == 0 => ": keep-alive\n\n".to_owned(),
                 Some(_) => {
@@ -179,7 +181,7 @@ impl OpenStream {
                     continue;
                 }
             };
-            self.last_write_ms = now.boot_ms;
+            self.last_write_at = now.boot_time;
             // Yield, so that a busy stream cannot starve the agent connections on this runtime.
             tokio::task::yield_now().await;
             return Some(chunk);

@@ -54,13 +54,13 @@ impl Api {
         let bus = self.state::<EventBus>();
         let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
-        let (id, wall_ms) = (new.id(), new.now.wall_ms);
+        let (id, wall_time) = (new.id(), new.now.wall_time);
         let sample = HealthSample {
             healthy: new.index.count(Condition::Healthy),
             unhealthy: new.index.count(Condition::Unhealthy),
             disconnected: new.index.count(Condition::Disconnected),
         };
-        self.state::<parking_lot::Mutex<Trend>>().lock().record(wall_ms, sample);
+        self.state::<parking_lot::Mutex<Trend>>().lock().record(wall_time, sample);
         let batch = match &*last_published {
             Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
@@ -72,7 +72,7 @@ impl Api {
         let mut trimmed = Vec::new();
         bus.ring.send_if_modified(|ring| {
             let has_events = batch.is_some_and(|batch| ring.push(batch));
-            trimmed = ring.trim(wall_ms, self.settings.limits.event_bytes);
+            trimmed = ring.trim(wall_time, self.settings.limits.event_bytes);
             has_events
         });
         *last_published = Some(new);

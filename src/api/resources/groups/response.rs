@@ -22,7 +22,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let body = rest::Group {
         affected: counts.affected,
         applied_index: None,
-        changed_at: rfc3339(group.changed_ms),
+        changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
         configuration: next.or(settled).map(group_version),
         confirmed: counts.confirmed,
@@ -80,10 +80,10 @@ fn running_version(version: &VersionRef, agents: usize) -> RunningVersion {
 
 /// Returns the current batch, if a slow start is in progress.
 fn current_batch(candidate: &Candidate) -> Option<GroupWindow> {
-    (candidate.settled_at_ms.is_none() && candidate.size > 0).then(|| GroupWindow {
+    (candidate.settled_at.is_none() && candidate.size > 0).then(|| GroupWindow {
         agents: candidate.size,
         failed: candidate.failed.len(),
-        opened_at: rfc3339(candidate.opened_ms),
+        opened_at: rfc3339(candidate.opened_at),
     })
 }
 
@@ -96,7 +96,7 @@ fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
         message: redact::text(quarantine.message()).into_owned(),
         name: version.name,
         reason: redact::text(&quarantine.reason).into_owned(),
-        since: rfc3339(quarantine.since_ms),
+        since: rfc3339(quarantine.since),
         version: version.version,
     }
 }

@@ -68,7 +68,7 @@ async fn show(
     let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     Ok(Json(Onboarding {
         about: texts::about(kind).to_owned(),
-        at: rfc3339(api.backend.now().wall_ms),
+        at: rfc3339(api.backend.now().wall_time),
         steps: steps.collect(),
         endpoint,
         needs_token,

@@ -48,13 +48,13 @@ pub(super) fn own_roster(api: &Api) -> WireRoster {
 pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
-            let began_ms = api.backend.now().wall_ms;
+            let began_at = api.backend.now().wall_time;
             let mut result = attempt_contact(&api, &remote).await;
             // One failed node does not mean that its region is down, so retry on a new connection.
             if result.is_err() && remote.link.disconnect() {
                 result = attempt_contact(&api, &remote).await;
             }
-            remote.record_contact(began_ms, result);
+            remote.record_contact(began_at, result);
             let (name, roster) = (&remote.link.name, remote.link.roster());
             let regions = Arc::clone(api.backend.view().fleet.regions());
             if regions.added.get(name).is_some_and(|stored| roster.supersedes(&stored.roster)) {

@@ -17,6 +17,7 @@ use ampora_regions::frames::{EventData, Frame, FrameParser, is_shared};
 use ampora_regions::{CallError, RegionEvents};
 use ampora_rest::endpoint::Request;
 use ampora_rest::events::LiveKind;
+use ampora_time::WallTime;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::{join_all, ready};
@@ -53,7 +54,7 @@ impl RegionWatch {
     }
 
     /// Returns the events for the changes since the last call, if there are any.
-    pub(crate) fn take_changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
+    pub(crate) fn take_changes(&mut self, api: &Api, wall_time: WallTime) -> Option<String> {
         let (mut previous, mut objects) = (std::mem::take(&mut self.0), Vec::new());
         for remote in api.remotes() {
             let was_reachable = previous.remove(&remote.link.name);
@@ -63,7 +64,7 @@ impl RegionWatch {
             }
         }
         objects.extend(previous.keys().map(|name| json!({"name": name, "removed": true})));
-        let events = objects.iter().map(|object| format!("{}\n", encode(LiveKind::RegionChanged, wall_ms, object)));
+        let events = objects.iter().map(|object| format!("{}\n", encode(LiveKind::RegionChanged, wall_time, object)));
         (!objects.is_empty()).then(|| events.collect())
     }
 }
@@ -136,7 +137,7 @@ impl RegionEventReader {
     /// Builds a `resync` event, which tells the client to reload its data because it may have missed events.
     fn resync_frame(&self) -> Frame {
         let data = EventData {
-            at: rfc3339(self.api.backend.now().wall_ms),
+            at: rfc3339(self.api.backend.now().wall_time),
             kind: LiveKind::Resync.as_str().to_owned(),
             object: to_raw_value(&json!({"reason": "expired"})).unwrap_or_default(),
         };

@@ -82,7 +82,7 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
         let contact = accept(&api, &write, &link, own_name).await.map_err(refused)?;
         let (grant, roster) = wire::parse_contact(&contact, token.cluster).map_err(refused)?;
         write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), grant, roster)).await?;
-        api.remote(&name)?.record_contact(api.backend.now().wall_ms, Ok(contact));
+        api.remote(&name)?.record_contact(api.backend.now().wall_time, Ok(contact));
     }
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }

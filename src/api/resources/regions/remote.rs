@@ -19,6 +19,7 @@ use ampora_regions::{CallError, Link};
 use ampora_rest::between_regions::{Contact, REGION_HEADER};
 use ampora_rest::endpoint::Request;
 use ampora_rest::regions::{self as rest, MissingRegion, RegionState};
+use ampora_time::WallTime;
 use bytes::Bytes;
 use http::Response;
 use parking_lot::Mutex;
@@ -63,9 +64,9 @@ struct RemoteHealth {
     /// The error of the last contact, if it failed.
     failure: Option<CallError>,
     /// Wall time of the last change between reachable and unreachable.
-    since_ms: u64,
+    since: WallTime,
     /// The wall time of the last successful contact, and the region's answer.
-    last_success: Option<(u64, Contact)>,
+    last_success: Option<(WallTime, Contact)>,
 }
 
 impl Api {
@@ -108,10 +109,7 @@ impl Api {
                     lineage: region.roster.lineage,
                     own_name: regions.name.clone().unwrap_or_default(),
                     read_permits: Arc::new(Semaphore::new(READS_MAX)),
-                    health: Mutex::new(RemoteHealth {
-                        since_ms: self.backend.now().wall_ms,
-                        ..RemoteHealth::default()
-                    }),
+                    health: Mutex::new(RemoteHealth { since: self.backend.now().wall_time, ..RemoteHealth::default() }),
                 });
                 let contacts = contact::contact_periodically(self.clone(), Arc::clone(&remote));
                 tasks.spawn(remote.ended.clone().run_until_cancelled_owned(contacts));
@@ -160,21 +158,21 @@ impl Remote {
         Ok(answer)
     }
 
-    /// Records the result of a contact that began at `wall_ms`.
-    pub(super) fn record_contact(&self, wall_ms: u64, result: Result<Contact, CallError>) {
+    /// Records the result of a contact that began at `wall_time`.
+    pub(super) fn record_contact(&self, wall_time: WallTime, result: Result<Contact, CallError>) {
         let (region, mut health) = (&self.link.name, self.health.lock());
         if self.ended.is_cancelled() {
             return;
         }
         telemetry::regions::set_reachable(region, Some(result.is_ok()));
         if health.failure.is_some() != result.is_err() {
-            health.since_ms = wall_ms;
+            health.since = wall_time;
             match &result {
                 Ok(_) => tracing::info!(%region, "a region is reachable again"),
                 Err(error) => tracing::warn!(%region, "a region is unreachable: {error}"),
             }
         }
-        health.failure = result.map(|contact| health.last_success = Some((wall_ms, contact))).err();
+        health.failure = result.map(|contact| health.last_success = Some((wall_time, contact))).err();
     }
 
     /// Returns whether the last contact succeeded, or `None` until the first contact has ended.
@@ -192,9 +190,9 @@ impl Remote {
         rest::Region {
             name: Arc::clone(&self.link.name),
             state: if reason.is_none() { RegionState::Reachable } else { RegionState::Unreachable },
-            since: rfc3339(health.since_ms),
+            since: rfc3339(health.since),
             reason,
-            last_contact: last_success.map(|(wall_ms, _)| rfc3339(*wall_ms)),
+            last_contact: last_success.map(|(wall_time, _)| rfc3339(*wall_time)),
             version: last_success.map(|(_, contact)| printable(&contact.version)),
             grant: grant_name(self.grant),
             addresses: self.link.roster().addresses,
@@ -204,11 +202,11 @@ impl Remote {
 
     /// Describes this region for the `incomplete` list of a response.
     pub(super) fn to_missing_region(&self, api: &Api, error: &CallError) -> MissingRegion {
-        let (now_ms, health) = (api.backend.now().wall_ms, self.health.lock());
+        let (now, health) = (api.backend.now().wall_time, self.health.lock());
         MissingRegion {
             region: Arc::clone(&self.link.name),
             reason: error.to_string(),
-            since: rfc3339(health.failure.as_ref().map_or(now_ms, |_| health.since_ms)),
+            since: rfc3339(health.failure.as_ref().map_or(now, |_| health.since)),
         }
     }
 

@@ -58,7 +58,7 @@ pub(crate) async fn import(
     if let Some(outcome) = write.earlier_outcome(&fleet)? {
         return created_response(&api, outcome);
     }
-    let mut start = to_proposal(&rollout, api.backend.now().wall_ms)?;
+    let mut start = to_proposal(&rollout, api.backend.now().wall_time)?;
     check_plan(&start, rollout.allow_missing)?;
     check_members(&fleet, &invited, &start).await?;
     let comment = format!("{}@{} of {}", start.configuration, start.version.take().unwrap_or_default(), invited.name);

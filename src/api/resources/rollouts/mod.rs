@@ -64,7 +64,7 @@ async fn list(
     // time makes the newest rollout sort first.
     let keys = items
         .iter()
-        .map(|record| [!record.started_ms, record.id.0].map(|number| number.to_be_bytes().to_vec()).into())
+        .map(|record| [!record.started_at.as_ms(), record.id.0].map(|number| number.to_be_bytes().to_vec()).into())
         .collect();
     let list = RolloutList {
         applied_index: view.applied_index,

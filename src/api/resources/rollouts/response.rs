@@ -11,6 +11,7 @@ use ampora_raft::records::{
 use ampora_rest::rollout_plans::{OnGate, RolloutGates, RolloutWindow, Weekday};
 use ampora_rest::rollouts::{self as rest, Rollout};
 use ampora_rollouts::phase;
+use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
 use super::stages;
@@ -22,7 +23,7 @@ const OTHER_MESSAGES: &str = "other messages";
 /// Builds the representation of a rollout at the time `now`.
 pub(crate) fn rollout_body(fleet: &Fleet, record: &RolloutRecord, now: Now) -> Rollout {
     let counts = record.counts;
-    let (reason, until_ms) = explain_state(fleet, record, now);
+    let (reason, until) = explain_state(fleet, record, now);
     let plan = record.staged_plan();
     let mut failures: Vec<_> = record.failures.iter().collect();
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
@@ -35,7 +36,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &RolloutRecord, now: Now) -> R
             silent: counts.silent,
             unhealthy: counts.unhealthy,
         },
-        ended_at: (!record.is_open()).then(|| rfc3339(record.changed_ms)),
+        ended_at: (!record.is_open()).then(|| rfc3339(record.changed_at)),
         failures: failures.into_iter().map(failure_body).collect(),
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
@@ -46,7 +47,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &RolloutRecord, now: Now) -> R
             RolloutPlan::Staged(_) => rest::RolloutPlan::Staged,
         },
         reason: Some(reason).filter(|reason| !reason.is_empty()),
-        stages: stages::of(record, fleet.rollout_rules(), future_wall_ms(phase::soaks_until_ms(record), now)),
+        stages: stages::of(record, fleet.rollout_rules(), future_wall_time(phase::soaks_until(record), now)),
         stage: record.stages.len().checked_sub(1),
         gates: plan.map(|plan| gates_body(plan.gates)),
         on_gate: plan.map(|plan| match plan.on_gate {
@@ -55,12 +56,12 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &RolloutRecord, now: Now) -> R
         }),
         gate: record.gate.map(|gate| gate.as_str().into()),
         window: plan.and_then(|plan| plan.window.as_ref()).map(window_body),
-        start_at: plan.and_then(|plan| plan.start_ms).map(rfc3339),
-        started_at: rfc3339(record.started_ms),
+        start_at: plan.and_then(|plan| plan.start_at).map(rfc3339),
+        started_at: rfc3339(record.started_at),
         started_by: Arc::clone(&record.started_by),
         state: phase::state(fleet, record),
         to: group_version(&record.to),
-        until: until_ms.map(rfc3339),
+        until: until.map(rfc3339),
         region: None,
     }
 }
@@ -98,13 +99,13 @@ fn window_body(window: &ChangeWindow) -> RolloutWindow {
 }
 
 /// Converts a time on the cluster's replicated clock to wall time. Returns `None` if the time has passed.
-fn future_wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
-    Some(now.wall_ms.saturating_add(fleet_ms?.checked_sub(now.fleet_ms)?))
+fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime> {
+    fleet_time.filter(|at| *at >= now.fleet_time).map(|at| now.wall_time + at.ms_since(now.fleet_time))
 }
 
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
 /// that there is none.
-fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<u64>) {
+fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<WallTime>) {
     if record.state != RolloutState::Running {
         let reason = redact::text(&record.reason);
         if record.state == RolloutState::RolledBack && record.from.is_none() {
@@ -119,17 +120,17 @@ fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Op
         return (reason.into_owned(), None);
     }
     let current_stage = record.stages.last().map(|stage| (stage.state, stage.counts));
-    let (reason, until_ms) = match (current_stage, record.held_until_ms) {
+    let (reason, until) = match (current_stage, record.held_until) {
         (Some((StageState::Waiting, _)), _) => ("the stage waits for an operator to advance", None),
-        (Some(_), Some(until_ms)) => ("the change window is closed", Some(until_ms)),
-        (None, Some(until_ms)) => ("", Some(until_ms)),
+        (Some(_), Some(until)) => ("the change window is closed", Some(until)),
+        (None, Some(until)) => ("", Some(until)),
         (Some((StageState::Running, counts)), None) if counts.agents == 0 => {
             ("no agent of the stage is connected", None)
         }
         (_, None) => {
-            let until_ms = phase::soaks_until_ms(record).or_else(|| phase::watched_until_ms(fleet, record));
-            ("", future_wall_ms(until_ms, now))
+            let until = phase::soaks_until(record).or_else(|| phase::watched_until(fleet, record));
+            ("", future_wall_time(until, now))
         }
     };
-    (reason.to_owned(), until_ms)
+    (reason.to_owned(), until)
 }

@@ -5,21 +5,22 @@ use ampora_changes::rollouts::preview::{selector_text, stage_advance};
 use ampora_raft::fleet::GateReading;
 use ampora_raft::records::{Gate, Gates, OpenedStage, RolloutRecord, RolloutRules, RolloutState, StageState};
 use ampora_rest::rollouts::{self as rest, GateValue, RolloutStage, StageGates};
+use ampora_time::WallTime;
 
-/// Returns all planned stages. `soaks_until_ms` is the wall time at which the current stage's soak time ends.
-pub(super) fn of(record: &RolloutRecord, rules: RolloutRules, soaks_until_ms: Option<u64>) -> Vec<RolloutStage> {
+/// Returns all planned stages. `soaks_until` is the wall time at which the current stage's soak time ends.
+pub(super) fn of(record: &RolloutRecord, rules: RolloutRules, soaks_until: Option<WallTime>) -> Vec<RolloutStage> {
     let Some(plan) = record.staged_plan() else {
         return Vec::new();
     };
     let has_stopped = !matches!(record.state, RolloutState::Running | RolloutState::Paused);
     let stages = plan.stages.iter().enumerate().map(|(index, stage)| {
         let opened = record.stages.get(index);
-        let (state, closed_ms, until_ms) = match opened.map(|opened| opened.state) {
+        let (state, closed_at, until) = match opened.map(|opened| opened.state) {
             None => (rest::StageState::Pending, None, None),
-            Some(StageState::Closed { closed_ms }) => (rest::StageState::Succeeded, Some(closed_ms), None),
-            Some(_) if has_stopped => (rest::StageState::Stopped, Some(record.changed_ms), None),
+            Some(StageState::Closed { closed_at }) => (rest::StageState::Succeeded, Some(closed_at), None),
+            Some(_) if has_stopped => (rest::StageState::Stopped, Some(record.changed_at), None),
             Some(StageState::Running) => (rest::StageState::Running, None, None),
-            Some(StageState::Soaking { .. }) => (rest::StageState::Soaking, None, soaks_until_ms),
+            Some(StageState::Soaking { .. }) => (rest::StageState::Soaking, None, soaks_until),
             Some(StageState::Waiting) => (rest::StageState::Waiting, None, None),
         };
         let counts = opened.map(|opened| opened.counts).unwrap_or_default();
@@ -30,9 +31,9 @@ pub(super) fn of(record: &RolloutRecord, rules: RolloutRules, soaks_until_ms: Op
             selector: selector_text(stage),
             soak_seconds: stage.soak_seconds,
             state,
-            opened_at: opened.map(|opened| rfc3339(opened.opened_ms)),
-            closed_at: closed_ms.map(rfc3339),
-            until: until_ms.map(rfc3339),
+            opened_at: opened.map(|opened| rfc3339(opened.opened_at)),
+            closed_at: closed_at.map(rfc3339),
+            until: until.map(rfc3339),
             agents: counts.agents,
             confirmed: counts.confirmed,
             failed: counts.failed,

@@ -34,7 +34,7 @@ pub(super) async fn start(
 ) -> Result<Response, Problem> {
     let request: NewRollout = write.json()?;
     let query = query.with_max_affected(request.max_affected);
-    let start = plan::to_proposal(&request, api.backend.now().wall_ms)?;
+    let start = plan::to_proposal(&request, api.backend.now().wall_time)?;
     if let Some(region) = request.region.clone().filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, request, query, &write).await;
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
-use ampora_raft::time::DeadlineTime;
 use ampora_rest::session::{
     self as rest, Authentication, CREATE_LOGIN_LINK, SHOW_SESSION, SIGN_IN, SIGN_OUT, Session, SignIn,
 };
+use ampora_time::DeadlineTime;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -188,7 +188,7 @@ async fn create_link(
             session_expires_at: now + left_ms,
         })
     };
-    let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
+    let expires_at = rfc3339(api.backend.now().wall_time + LINK_LIFETIME_MS);
     let code = issue_ticket(&api, &Author { token, request_id, client }, scope, make_change).await?;
     // The public URL may route to another node, so do not use it for a link that is stored only on this node.
     let public_url = api.settings.public_url.as_ref().filter(|_| code.scope() == SessionScope::Cluster);
@@ -239,7 +239,7 @@ fn describe_session(api: &Api, caller: &Caller) -> Session {
         Credential::Proxy | Credential::Region => (Authentication::Proxy, None),
     };
     Session {
-        expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),
+        expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_time + left_ms)),
         name: caller.actor.clone(),
         read_only: caller.is_read_only(),
         role: role_name(caller.role),

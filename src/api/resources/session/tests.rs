@@ -2,7 +2,7 @@
 
 use ampora_raft::proposal::{DeleteToken, Proposal};
 use ampora_raft::records::Role;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -9,6 +9,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{Rollout, RolloutRecord, RolloutState};
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
+use ampora_time::WallTime;
 use ampora_view::redact;
 
 use crate::http::backend::{Now, RaftStatus};
@@ -27,24 +28,24 @@ pub(super) fn concerns(
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
-    let last_leader_contact_wall_ms = now.wall_ms.saturating_sub(status.leader_contact_ms.unwrap_or(0));
+    let last_leader_contact_at = now.wall_time - status.leader_contact_ms.unwrap_or(0);
     let no_quorum = (!status.quorum).then(|| Concern {
         severity: ConcernSeverity::Error,
         ..warning(
             ConcernCode::NoQuorum,
             "The cluster has no quorum and accepts no changes".to_owned(),
-            last_leader_contact_wall_ms,
+            last_leader_contact_at,
         )
     });
     let node_concerns = down_nodes.iter().filter_map(|id| {
         let text = format!("Node {} is down", fleet.node(*id)?.name);
-        let lost_ms = fleet.liveness(*id).and_then(|liveness| liveness.lost_ms);
-        let since_ms = lost_ms.map(|lost_ms| now.wall_ms.saturating_sub(now.fleet_ms.saturating_sub(lost_ms)));
-        Some(warning(ConcernCode::NodeDown, text, since_ms.unwrap_or(last_leader_contact_wall_ms)))
+        let lost_at = fleet.liveness(*id).and_then(|liveness| liveness.lost_at);
+        let since = lost_at.map(|lost_at| now.wall_time - now.fleet_time.ms_since(lost_at));
+        Some(warning(ConcernCode::NodeDown, text, since.unwrap_or(last_leader_contact_at)))
     });
     let backup = backup_overdue.map(|overdue| {
-        let since_ms = now.wall_ms.saturating_sub(overdue.as_secs() * 1000);
-        warning(ConcernCode::BackupOverdue, "The scheduled backup is overdue".to_owned(), since_ms)
+        let since = now.wall_time - overdue.as_secs() * 1000;
+        warning(ConcernCode::BackupOverdue, "The scheduled backup is overdue".to_owned(), since)
     });
     let quarantines = fleet.rollouts().filter_map(|rollout| of_quarantine(fleet, rollout));
     let pauses = fleet.open_rollouts().filter_map(|rollout| of_paused_rollout(rollout));
@@ -65,7 +66,7 @@ pub(super) fn compared_fields(concern: &Concern) -> impl PartialEq {
     (&concern.text, &concern.message, concern.agents, &concern.groups)
 }
 
-fn warning(code: ConcernCode, text: String, since_ms: u64) -> Concern {
+fn warning(code: ConcernCode, text: String, since: WallTime) -> Concern {
     Concern {
         code,
         severity: ConcernSeverity::Warning,
@@ -73,7 +74,7 @@ fn warning(code: ConcernCode, text: String, since_ms: u64) -> Concern {
         message: None,
         agents: 0,
         groups: Vec::new(),
-        since: rfc3339(since_ms),
+        since: rfc3339(since),
         filter: None,
         region: None,
     }
@@ -88,7 +89,7 @@ fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Concern> {
         message: Some(redact::text(quarantine.message()).into()),
         agents: quarantine.failures as usize,
         groups: vec![Arc::clone(&rollout.group)],
-        ..warning(ConcernCode::Quarantined, text, quarantine.since_ms)
+        ..warning(ConcernCode::Quarantined, text, quarantine.since)
     })
 }
 
@@ -96,7 +97,7 @@ fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Concern> {
     let RolloutRecord { to, group, .. } = rollout;
     (rollout.state == RolloutState::Paused).then(|| {
         let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
-        Concern { groups: vec![Arc::clone(group)], ..warning(ConcernCode::RolloutPaused, text, rollout.changed_ms) }
+        Concern { groups: vec![Arc::clone(group)], ..warning(ConcernCode::RolloutPaused, text, rollout.changed_at) }
     })
 }
 
@@ -123,6 +124,6 @@ fn of_agents(problem: SharedProblem) -> Concern {
         agents: problem.agents,
         groups: problem.groups,
         filter: Some(problem.filter),
-        ..warning(code, text, problem.since_ms)
+        ..warning(code, text, problem.since)
     }
 }

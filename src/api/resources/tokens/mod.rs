@@ -6,9 +6,9 @@ use ampora_base::access::secrets;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::proposal::{CreateToken, DeleteToken};
 use ampora_raft::records::Token;
-use ampora_raft::time::DeadlineTime;
 use ampora_rest::paging::PageQuery;
 use ampora_rest::tokens::{self as rest, CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, TokenList};
+use ampora_time::{DeadlineTime, WallTime};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -72,9 +72,9 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         role: named_role(&form.role)
             .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))?,
         hash: secrets::hash(&secret),
-        created_ms: now.wall_ms,
+        created_at: now.wall_time,
         expires_at: expiry.deadline_time,
-        expires_wall_ms: expiry.wall_ms,
+        expires_at_wall: expiry.wall_time,
         created_by: None,
     };
     let created = write.propose(&api, CreateToken { token }).await?;
@@ -101,7 +101,7 @@ pub(crate) struct TokenExpiry {
     /// The expiry that is enforced.
     pub(crate) deadline_time: Option<DeadlineTime>,
     /// The expiry that is displayed, in wall time.
-    pub(crate) wall_ms: Option<u64>,
+    pub(crate) wall_time: Option<WallTime>,
 }
 
 impl TokenExpiry {
@@ -112,7 +112,7 @@ impl TokenExpiry {
     /// Returns 422 if `ttl_seconds` is out of range.
     pub(crate) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<TokenExpiry, Problem> {
         let Some(seconds) = ttl_seconds else {
-            return Ok(TokenExpiry { deadline_time: None, wall_ms: None });
+            return Ok(TokenExpiry { deadline_time: None, wall_time: None });
         };
         if !(1..=TTL_SECONDS_MAX).contains(&seconds) {
             return Err(Problem::at(
@@ -122,8 +122,8 @@ impl TokenExpiry {
             ));
         }
         Ok(TokenExpiry {
-            deadline_time: Some(view.fleet.deadline_time(now.fleet_ms) + seconds * 1_000),
-            wall_ms: Some(now.wall_ms + seconds * 1_000),
+            deadline_time: Some(view.fleet.deadline_time(now.fleet_time) + seconds * 1_000),
+            wall_time: Some(now.wall_time + seconds * 1_000),
         })
     }
 }
@@ -146,15 +146,15 @@ pub(crate) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
-    let deadline_time = view.fleet.deadline_time(now.fleet_ms);
+    let deadline_time = view.fleet.deadline_time(now.fleet_time);
     let expired = token.expires_at.is_some_and(|at| at <= deadline_time);
     let sessions = view.fleet.browser_sessions(&token.id);
     rest::Token {
         browser_sessions: sessions.map_or(0, |stored| stored.active(deadline_time).count()),
-        created_at: rfc3339(token.created_ms),
+        created_at: rfc3339(token.created_at),
         created_by: token.created_by.clone(),
         expired,
-        expires_at: token.expires_wall_ms.map(rfc3339),
+        expires_at: token.expires_at_wall.map(rfc3339),
         id: token.id.clone(),
         name: token.name.clone(),
         role: role_name(token.role),

@@ -1,7 +1,7 @@
 //! Tests of API tokens and enrollment tokens.
 
 use ampora_raft::records::Role;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 

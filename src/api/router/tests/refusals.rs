@@ -60,6 +60,6 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     for _ in 0..19 {
         request().role("viewer").send().await;
     }
-    let suppressed = app.api.refusal_log_limiter.admit(app.api.backend.now().boot_ms + 3_600_000);
+    let suppressed = app.api.refusal_log_limiter.admit(app.api.backend.now().boot_time + 3_600_000);
     assert_eq!(suppressed, Some(2), "20 of 22 refusals are logged");
 }

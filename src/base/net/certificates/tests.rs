@@ -1,5 +1,7 @@
 //! Tests of certificate reloading.
 
+use ampora_time::WallTime;
+
 use super::*;
 use crate::net::testing::{TestCa, TlsDir};
 
@@ -120,7 +122,7 @@ fn expiry_warnings_begin_two_weeks_early_and_repeat_daily() {
     for (hours, expected) in
         [(-337, None), (-336, soon), (-313, None), (-312, soon), (-1, soon), (0, expired), (23, None), (24, expired)]
     {
-        let wall_ms = u64::try_from(end_s + hours * 3_600).unwrap() * 1000;
-        assert_eq!(watched.certificates.log_date_problem(wall_ms), expected, "{hours} h");
+        let wall_time = WallTime::from_ms(u64::try_from(end_s + hours * 3_600).unwrap() * 1000);
+        assert_eq!(watched.certificates.log_date_problem(wall_time), expected, "{hours} h");
     }
 }

@@ -48,7 +48,7 @@ const DEPTH_MAX: usize = 32;
 /// Appends a component and its indented children to `text`.
 fn append_health(name: &str, health: &HealthTree, depth: usize, options: &RenderOptions, text: &mut String) {
     text.push_str(&format!("{:1$}{2} {3}", "", depth * 2, escape(name), health_text(health.healthy)));
-    let status_age = health.status_time.as_ref().map(|at| age(at, options.now_ms));
+    let status_age = health.status_time.as_ref().map(|at| age(at, options.now));
     for detail in unless_empty(&health.status).into_iter().chain(status_age) {
         text.push_str(&format!(", {detail}"));
     }

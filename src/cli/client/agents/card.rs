@@ -34,8 +34,8 @@ fn text(agent: &Agent, options: &RenderOptions) -> String {
         label_lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(title, list)| (title, list.join("\n"))),
     );
     lines.push(("capabilities", agent.capabilities.iter().map(cell).collect::<Vec<_>>().join("\n")));
-    lines.push(("first seen", age(&agent.first_seen, options.now_ms)));
-    lines.push(("changed", age(&agent.last_change, options.now_ms)));
+    lines.push(("first seen", age(&agent.first_seen, options.now)));
+    lines.push(("changed", age(&agent.last_change, options.now)));
     card(&lines)
 }
 
@@ -50,7 +50,7 @@ fn health_lines(health: Option<&AgentHealth>, options: &RenderOptions) -> CardLi
         return vec![("health", "not reported".to_owned())];
     };
     let status = unless_empty(&health.status).map_or(String::new(), |status| format!(", {status}"));
-    let since = age(&health.since, options.now_ms);
+    let since = age(&health.since, options.now);
     let mut lines = vec![("health", format!("{}{status}, since {since}", list::health_text(health.healthy)))];
     lines.extend(multiline_text(&health.last_error).map(|error| ("last error", error)));
     lines.extend(unless_empty(&health.hint).map(|hint| ("where to look", hint)));

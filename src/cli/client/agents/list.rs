@@ -40,7 +40,7 @@ fn table_text(Listing { agents, hint }: &Listing, options: &RenderOptions) -> St
         .wide("EFFECTIVE", |agent| optional(agent.config.effective_hash.as_deref().map(short_hash)))
         .wide("TRANSPORT", |agent| optional(agent.transport.as_ref()))
         .wide("NODE", |agent| optional(agent.owner_node))
-        .wide("FIRST SEEN", |agent| age(&agent.first_seen, options.now_ms))
+        .wide("FIRST SEEN", |agent| age(&agent.first_seen, options.now))
         .render(&format!("no agents{hint}"))
 }
 
@@ -70,7 +70,7 @@ pub(super) fn config_status_text(config: &AgentConfig) -> String {
 /// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
 /// another source is prefixed with `~`.
 pub(super) fn last_seen_text(agent: &Agent, options: &RenderOptions) -> String {
-    let seen = age(&agent.last_seen, options.now_ms);
+    let seen = age(&agent.last_seen, options.now);
     if agent.last_seen_exact { seen } else { format!("~{seen}") }
 }
 

@@ -5,8 +5,8 @@
 use std::io::Write;
 
 use ampora_raft::records::AuditRecord;
-use ampora_raft::time::DeadlineTime;
 use ampora_rest::audit::{AuditItem, AuditQuery, LIST_AUDIT};
+use ampora_time::{DeadlineTime, WallTime};
 use serde_json::Value;
 
 use crate::client::CommandContext;
@@ -104,7 +104,7 @@ fn parse_record(item: &AuditItem) -> Option<AuditRecord> {
     Some(AuditRecord {
         seq: record.seq,
         index: record.index,
-        at_ms: record.at_ms,
+        at: WallTime::from_ms(record.at_ms),
         deadline_time: DeadlineTime::from_ms(record.deadline_ms),
         actor: record.actor.clone(),
         from: record.from.clone(),
@@ -132,7 +132,7 @@ mod tests {
         let mut record = AuditRecord {
             seq,
             index: 9,
-            at_ms: 1_700_000_000_000,
+            at: WallTime::from_ms(1_700_000_000_000),
             deadline_time: DeadlineTime::from_ms(u64::MAX),
             actor: "ann".into(),
             from: "192.0.2.7".into(),
@@ -146,7 +146,7 @@ mod tests {
         };
         record.hash = record.digest();
         json!({
-            "seq": seq, "index": 9, "at": "2023-11-14T22:13:20.000Z", "at_ms": record.at_ms,
+            "seq": seq, "index": 9, "at": "2023-11-14T22:13:20.000Z", "at_ms": record.at,
             "deadline_ms": record.deadline_time.as_ms(), "actor": "ann", "from": "192.0.2.7", "request_id": "r",
             "token_id": null,
             "action": "group.put", "target": "é\u{7f}\"", "before": null,

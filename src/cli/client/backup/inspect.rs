@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::BufReader;
 
 use ampora_base::clock::SystemClock;
-use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
+use ampora_time::Clock;
 
 use super::{BACKUP_VIEW, Backup, BackupFileArgs};
 use crate::CliError;
@@ -19,5 +19,5 @@ pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError>
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
-    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_ms())
+    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_time())
 }

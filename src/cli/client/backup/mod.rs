@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use ampora_base::timestamp::rfc3339;
 use ampora_storage::backup::{Header, Summary};
+use ampora_time::FleetTime;
 use clap::Subcommand;
 use serde::Serialize;
 
@@ -97,7 +98,8 @@ struct Backup {
     id: String,
     lineage: String,
     applied_index: u64,
-    fleet_time_ms: u64,
+    #[serde(rename = "fleet_time_ms")]
+    fleet_time: FleetTime,
     created_at: String,
     node_id: u64,
     version: String,
@@ -116,8 +118,8 @@ impl Backup {
             id: header.id.clone(),
             lineage: format!("{:032x}", header.lineage),
             applied_index: header.applied_index,
-            fleet_time_ms: header.fleet_time_ms,
-            created_at: rfc3339(header.created_ms),
+            fleet_time: header.fleet_time,
+            created_at: rfc3339(header.created_at),
             node_id: header.node.0,
             version: header.version.clone(),
             format: ampora_storage::backup::FORMAT,

@@ -6,7 +6,7 @@ use std::fs::File;
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
 use ampora_base::process::restrict_umask;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use serde::Serialize;
 
 use super::{Backup, BackupFileArgs};
@@ -70,5 +70,5 @@ pub(super) fn run(
         previous_lineage: original.lineage,
         data_dir: config.node.data_dir.display().to_string(),
     };
-    output.show(&description.into(), RESTORED, SystemClock.wall_ms())
+    output.show(&description.into(), RESTORED, SystemClock.wall_time())
 }

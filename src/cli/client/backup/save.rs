@@ -12,11 +12,11 @@ use ampora_base::config;
 use ampora_base::entropy;
 use ampora_base::process::restrict_umask;
 use ampora_cluster::recover::StoppedNode;
-use ampora_raft::time::Clock;
 use ampora_rest::client::CallError;
 use ampora_rest::problem::Code;
 use ampora_rest::snapshots::{READ_SNAPSHOT, TAKE_SNAPSHOT};
 use ampora_storage::backup::Reader;
+use ampora_time::Clock;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{BACKUP_VIEW, Backup, SaveArgs};
@@ -61,7 +61,7 @@ pub(super) fn run_offline(
     let config = config::load(&sources(source.clone(), process))?.config;
     let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
     let partial = PartialFile::create(&args.file)?;
-    node.save(&partial.file, SystemClock.wall_ms()).map_err(to_write_error(&args.file))?;
+    node.save(&partial.file, SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
     verify_and_persist(partial, args, output)
 }
 
@@ -76,7 +76,7 @@ fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> 
     // Check again, because the destination may have been created in the meantime.
     check_overwrite_allowed(args)?;
     partial.persist(path)?;
-    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_ms())
+    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_time())
 }
 
 /// Fails if the destination exists and `--force` was not given.

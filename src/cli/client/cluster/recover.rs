@@ -10,7 +10,7 @@ use ampora_base::entropy;
 use ampora_base::process::restrict_umask;
 use ampora_base::timestamp::rfc3339;
 use ampora_cluster::recover::StoppedNode;
-use ampora_raft::time::Clock;
+use ampora_time::Clock;
 use serde::Serialize;
 
 use crate::args::ConnectionArgs;
@@ -92,14 +92,14 @@ pub(in crate::client) fn run(
     let opened = runtime.block_on(StoppedNode::open_survivor(&config));
     runtime.shutdown_background();
     let survivor = opened.map_err(recovery_error)?;
-    let (mut report, now_ms) = (survivor_report(&survivor), SystemClock.wall_ms());
+    let (mut report, now) = (survivor_report(&survivor), SystemClock.wall_time());
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let old_state_path = survivor.recover(lineage, now_ms).map_err(recovery_error)?;
+        let old_state_path = survivor.recover(lineage, now).map_err(recovery_error)?;
         let set_aside = old_state_path.display().to_string();
         report.recovered = Some(Recovered { cluster_id: format!("{lineage:032x}"), set_aside });
     }
-    output.show(&report.into(), VIEW, now_ms)
+    output.show(&report.into(), VIEW, now)
 }
 
 fn survivor_report(survivor: &StoppedNode) -> Report {
@@ -108,13 +108,13 @@ fn survivor_report(survivor: &StoppedNode) -> Report {
     let other_members = other_members.map(|peer| RemovedNode { id: peer.id.0, address: peer.address.clone() });
     // The last measurement of downtime has both a wall time and a fleet time, so it converts one to the other.
     let downtime = fleet.downtime();
-    let last_entry_ms = downtime.wall_ms + fleet.meta().time_ms.saturating_sub(downtime.at_ms);
+    let last_entry_at = downtime.wall_time + fleet.meta().fleet_time.ms_since(downtime.at);
     Report {
         node_id: survivor.node.0,
         previous_cluster_id: format!("{:032x}", fleet.meta().lineage),
         term: log_end.term,
         last_log_index: log_end.index,
-        last_entry_at: rfc3339(last_entry_ms),
+        last_entry_at: rfc3339(last_entry_at),
         unconfirmed_entries: log_end.unconfirmed,
         agents: fleet.agents_len(),
         removed_nodes: other_members.collect(),

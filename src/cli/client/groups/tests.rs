@@ -2,6 +2,7 @@
 
 use ampora_rest::changes::WouldChange;
 use ampora_rest::groups::{GroupVersion, GroupWindow, Quarantine};
+use ampora_time::WallTime;
 use clap::Parser;
 use insta::assert_snapshot;
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ fn parse(options: &[&str]) -> Result<Value, String> {
     request_body(&args).map(|body| json!(body)).map_err(|error| error.to_string())
 }
 
-const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 0 };
+const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now: WallTime::ZERO };
 
 #[test]
 fn body_contains_only_the_given_options() {

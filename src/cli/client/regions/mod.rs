@@ -189,7 +189,7 @@ fn list_text(list: &RegionList, options: &RenderOptions) -> String {
     let mut text = Table::new(&list.items, options)
         .column("NAME", |region| &region.name)
         .column("STATE", |region| &region.state)
-        .column("SINCE", |region| age(&region.since, options.now_ms))
+        .column("SINCE", |region| age(&region.since, options.now))
         .column("GRANT", |region| &region.grant)
         .column("VERSION", |region| optional(region.version.as_ref()))
         .column("NODES", |region| optional(region.summary.as_ref().map(|summary| summary.cluster.nodes)))

@@ -4,12 +4,13 @@ use ampora_raft::ids::Fence;
 use ampora_storage::codec::{EnvelopeKind, encode_message};
 use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::{Item, Position};
+use ampora_time::WallTime;
 use serde_json::json;
 
 use super::*;
 
 fn position() -> Position {
-    Position { at_ms: 300, stream: StreamId(7), seq: 1 }
+    Position { at: WallTime::from_ms(300), stream: StreamId(7), seq: 1 }
 }
 
 fn sample_calls() -> [PeerCall; 9] {
@@ -39,8 +40,8 @@ fn sample_calls() -> [PeerCall; 9] {
         PeerCall::Join(join),
         PeerCall::History(Query {
             agent: InstanceUid::from_u128(5),
-            since_ms: Some(300),
-            until_ms: None,
+            since: Some(WallTime::from_ms(300)),
+            until: None,
             kinds: vec![EventKind::Health],
             below: Some(position()),
             limit: 300,
@@ -51,7 +52,7 @@ fn sample_calls() -> [PeerCall; 9] {
 }
 
 fn usage() -> NodeUsage {
-    NodeUsage { wall_ms: 7, readings: vec![super::super::Reading::new("a", 1, 2)] }
+    NodeUsage { wall_time: WallTime::from_ms(7), readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
 fn sample_answers() -> [PeerAnswer; 17] {
@@ -62,7 +63,7 @@ fn sample_answers() -> [PeerAnswer; 17] {
     let refused = JoinResponse::Refused { code: "c".into(), text: "t".into() };
     let poll_reply = ForwardedReply { status: 200, headers: vec![], body: Bytes::from_static(b"body") };
     let removed = RemovalNotice { cluster_id: 3, node: NodeId(4) };
-    let activity = AgentActivity { seen_wall_ms: 300, silent_ms: 4 };
+    let activity = AgentActivity { seen_at: WallTime::from_ms(300), silent_ms: 4 };
     [
         PeerAnswer::Raft(raft),
         PeerAnswer::Hello(hello),

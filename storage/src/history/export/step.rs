@@ -293,7 +293,7 @@ impl Exporter {
 
 /// Keeps the newer event of an agent and kind. Returns by how many bytes the map grew.
 fn insert_if_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), SpooledEvent>, spooled: SpooledEvent) -> usize {
-    let rank = |spooled: &SpooledEvent| (spooled.event.fence, spooled.event.at_ms, spooled.seq);
+    let rank = |spooled: &SpooledEvent| (spooled.event.fence, spooled.event.at, spooled.seq);
     let key = (spooled.event.agent, spooled.event.kind);
     let current = latest.get(&key);
     if current.is_some_and(|current| rank(current) > rank(&spooled)) {

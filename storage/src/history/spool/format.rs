@@ -17,6 +17,7 @@
 use std::io;
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
+use ampora_time::WallTime;
 
 use super::directory::SpoolFile;
 use super::open::Stream;
@@ -71,7 +72,7 @@ pub(super) struct Span {
 pub(super) struct Entry {
     pub(super) agent: InstanceUid,
     pub(super) kind: EventKind,
-    pub(super) at_ms: u64,
+    pub(super) at: WallTime,
     pub(super) seq: u64,
     pub(super) fence: Fence,
     pub(super) span: Span,
@@ -79,13 +80,13 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(seq: u64, event: &Event, span: Span) -> Self {
-        Self { agent: event.agent, kind: event.kind, at_ms: event.at_ms, seq, fence: event.fence, span }
+        Self { agent: event.agent, kind: event.kind, at: event.at, seq, fence: event.fence, span }
     }
 
     fn put_key(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.agent.as_bytes());
         out.push(self.kind as u8);
-        for number in [self.at_ms, self.seq, self.fence.0] {
+        for number in [self.at.as_ms(), self.seq, self.fence.0] {
             out.extend_from_slice(&number.to_be_bytes());
         }
     }
@@ -190,7 +191,7 @@ impl Record {
             _ => return None,
         };
         let event = Event {
-            at_ms: key.at_ms,
+            at: key.at,
             agent: key.agent,
             fence: key.fence,
             kind: key.kind,
@@ -208,13 +209,20 @@ pub(super) struct Summary {
     pub(super) events: u32,
     pub(super) documents: u32,
     pub(super) last_seq: u64,
-    pub(super) oldest_ms: u64,
-    pub(super) newest_ms: u64,
+    pub(super) oldest_at: WallTime,
+    pub(super) newest_at: WallTime,
 }
 
 impl Default for Summary {
     fn default() -> Self {
-        Self { record_bytes: 0, events: 0, documents: 0, last_seq: 0, oldest_ms: u64::MAX, newest_ms: 0 }
+        Self {
+            record_bytes: 0,
+            events: 0,
+            documents: 0,
+            last_seq: 0,
+            oldest_at: WallTime::MAX,
+            newest_at: WallTime::ZERO,
+        }
     }
 }
 
@@ -223,8 +231,8 @@ impl Summary {
         self.record_bytes = self.record_bytes.max(entry.span.offset + entry.span.bytes);
         self.events += 1;
         self.last_seq = self.last_seq.max(entry.seq);
-        self.oldest_ms = self.oldest_ms.min(entry.at_ms);
-        self.newest_ms = self.newest_ms.max(entry.at_ms);
+        self.oldest_at = self.oldest_at.min(entry.at);
+        self.newest_at = self.newest_at.max(entry.at);
     }
 
     pub(super) fn document_rows_offset(&self) -> u64 {
@@ -242,7 +250,7 @@ impl Summary {
         for number in [self.record_bytes, self.events, self.documents] {
             out.extend_from_slice(&number.to_be_bytes());
         }
-        for number in [self.last_seq, self.oldest_ms, self.newest_ms] {
+        for number in [self.last_seq, self.oldest_at.as_ms(), self.newest_at.as_ms()] {
             out.extend_from_slice(&number.to_be_bytes());
         }
         put_checksum(&mut out, 0);
@@ -260,8 +268,8 @@ impl Summary {
                 events: fields.u32()?,
                 documents: fields.u32()?,
                 last_seq: fields.u64()?,
-                oldest_ms: fields.u64()?,
-                newest_ms: fields.u64()?,
+                oldest_at: fields.wall_time()?,
+                newest_at: fields.wall_time()?,
             })
         });
         Ok(summary.filter(|summary| summary.file_bytes() == size))
@@ -310,6 +318,10 @@ impl<'a> Fields<'a> {
         self.take().map(u64::from_be_bytes)
     }
 
+    fn wall_time(&mut self) -> Option<WallTime> {
+        self.u64().map(WallTime::from_ms)
+    }
+
     fn span(&mut self) -> Option<Span> {
         let (offset, bytes) = (self.u32()?, self.u32()?);
         Some(Span { offset, bytes })
@@ -319,7 +331,7 @@ impl<'a> Fields<'a> {
         Some(Entry {
             agent: InstanceUid::from_u128(u128::from_be_bytes(self.take()?)),
             kind: *EventKind::ALL.get(usize::from(u8::from_be_bytes(self.take()?)))?,
-            at_ms: self.u64()?,
+            at: self.wall_time()?,
             seq: self.u64()?,
             fence: Fence(self.u64()?),
             span: Span::default(),

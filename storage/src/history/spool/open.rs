@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ampora_raft::ids::NodeId;
+use ampora_time::WallTime;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -256,11 +257,11 @@ impl Spool {
         self.segments.read().iter().map(figure).sum()
     }
 
-    /// Returns the wall time of the oldest event, in milliseconds since 1970.
-    pub fn oldest_at_ms(&self) -> Option<u64> {
+    /// Returns the wall time of the oldest event.
+    pub fn oldest_at(&self) -> Option<WallTime> {
         let segments = self.segments.read();
         let used = segments.iter().filter(|segment| segment.live_events > 0);
-        used.map(|segment| segment.live_oldest_ms).min()
+        used.map(|segment| segment.live_oldest_at).min()
     }
 
     /// Returns the number of removal operations since the spool was opened.

@@ -42,7 +42,7 @@ impl Newest {
         let stream = reader.segment.name.stream;
         for entry in entries.iter().rev() {
             let mut item = Item {
-                position: Position { at_ms: entry.at_ms, stream: stream.id, seq: entry.seq },
+                position: Position { at: entry.at, stream: stream.id, seq: entry.seq },
                 node: stream.node,
                 fence: entry.fence,
                 kind: entry.kind,
@@ -73,18 +73,18 @@ impl Spool {
         let kinds: Vec<_> = kinds.chain(query.kinds.is_empty().then_some(None)).collect();
         let flushed = self.flushed();
         let names = self.names(&|segment| {
-            let (oldest_ms, newest_ms) = (segment.live_oldest_ms, segment.summary.newest_ms);
+            let (oldest_at, newest_at) = (segment.live_oldest_at, segment.summary.newest_at);
             segment.is_loaded
-                && query.since_ms.is_none_or(|since| newest_ms >= since)
-                && query.until_ms.is_none_or(|until| oldest_ms < until)
-                && query.below.is_none_or(|below| oldest_ms <= below.at_ms)
+                && query.since.is_none_or(|since| newest_at >= since)
+                && query.until.is_none_or(|until| oldest_at < until)
+                && query.below.is_none_or(|below| oldest_at <= below.at)
         });
         for name in names.into_iter().rev() {
             let Some(reader) = self.reader(name)? else {
                 continue;
             };
-            let newest_ms = reader.segment.summary.newest_ms;
-            if newest.end().is_some_and(|end| newest_ms < end.at_ms) {
+            let newest_at = reader.segment.summary.newest_at;
+            if newest.end().is_some_and(|end| newest_at < end.at) {
                 continue;
             }
             for kind in &kinds {

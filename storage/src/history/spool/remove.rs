@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
+use ampora_time::WallTime;
+
 use super::draft::{Draft, Numbered};
 use super::format::{Entry, Name, Summary};
 use super::open::{Spool, WriteState, position};
@@ -67,36 +69,36 @@ impl Spool {
         Ok(removed)
     }
 
-    /// Removes events with a wall time before `before_ms`, regardless of their sequence numbers.
+    /// Removes events with a wall time before `before`, regardless of their sequence numbers.
     ///
     /// The first call hides them all. Each call then counts the events of one segment, or rewrites one that has had
     /// expired events for [`expired_ms_max`](super::SpoolLimits::expired_ms_max), if the disk has room for that.
     ///
     /// # Errors
     /// Fails if the disk fails.
-    pub fn expire(&self, before_ms: u64) -> io::Result<RemovalResult> {
+    pub fn expire(&self, before: WallTime) -> io::Result<RemovalResult> {
         let mut writer = self.writer.lock();
         // The limit must not apply to later events, which may be older if the clock is set back.
         let draft = self.current_draft();
-        let sealed = match draft.filter(|(_, draft)| draft.summary().oldest_ms < before_ms) {
+        let sealed = match draft.filter(|(_, draft)| draft.summary().oldest_at < before) {
             Some(_) => self.seal(&mut writer),
             None => Ok(()),
         };
         let appendable = self.current_draft().map(|(name, _)| name);
         for segment in self.segments.write().iter_mut() {
-            if segment.live_oldest_ms < before_ms && Some(segment.name) != appendable {
-                segment.hidden.before_ms = segment.hidden.before_ms.max(before_ms);
+            if segment.live_oldest_at < before && Some(segment.name) != appendable {
+                segment.hidden.before = segment.hidden.before.max(before);
             }
         }
-        let uncounted = self.names(&|it| it.live_oldest_ms < it.hidden.before_ms);
+        let uncounted = self.names(&|it| it.live_oldest_at < it.hidden.before);
         if let Some(&name) = uncounted.first() {
             let events = self.recount(&mut writer, name)?;
             self.save_marks(&mut writer, false)?;
             return Ok(RemovalResult { events, more: true });
         }
         sealed?;
-        let due_ms = before_ms.saturating_sub(self.limits.expired_ms_max);
-        let due = self.names(&|it| it.summary.oldest_ms < due_ms.min(it.hidden.before_ms));
+        let due_at = before - self.limits.expired_ms_max;
+        let due = self.names(&|it| it.summary.oldest_at < due_at.min(it.hidden.before));
         let more = match due.first() {
             Some(&name) => self.rewrite(&mut writer, name, &|_, _| true)?.is_some(),
             None => false,
@@ -112,16 +114,16 @@ impl Spool {
         };
         let (summary, hidden) = (reader.segment.summary, reader.segment.hidden);
         let mut live = Summary::default();
-        if hidden.upto_seq < name.first_seq && hidden.before_ms <= summary.oldest_ms {
+        if hidden.upto_seq < name.first_seq && hidden.before <= summary.oldest_at {
             live = summary;
-        } else if hidden.upto_seq < summary.last_seq && hidden.before_ms <= summary.newest_ms {
+        } else if hidden.upto_seq < summary.last_seq && hidden.before <= summary.newest_at {
             reader.for_each(&mut |_, entry| live.add(entry))?;
         }
         if live.events == 0 {
             self.delete(writer, name)?;
         }
         self.update(name, |segment| {
-            (segment.live_events, segment.live_oldest_ms) = (live.events, live.oldest_ms);
+            (segment.live_events, segment.live_oldest_at) = (live.events, live.oldest_at);
         });
         Ok(reader.segment.live_events.saturating_sub(live.events).into())
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ampora_raft::ids::{BodyHash, InstanceUid};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::directory::SpoolFile;
@@ -21,7 +22,7 @@ pub(super) struct Hidden {
     /// The events up to this number are trimmed.
     pub(super) upto_seq: u64,
     /// The events before this time are expired.
-    pub(super) before_ms: u64,
+    pub(super) before: WallTime,
 }
 
 /// A segment. Its events are *live* unless they are hidden.
@@ -32,7 +33,7 @@ pub(super) struct Segment {
     pub(super) hidden: Hidden,
     pub(super) live_events: u32,
     /// The time of the oldest live event.
-    pub(super) live_oldest_ms: u64,
+    pub(super) live_oldest_at: WallTime,
     /// `None` once the segment is sealed.
     pub(super) draft: Option<Arc<Draft>>,
     /// Whether the summary has been read. Until then, the segment counts as empty but may have any event.
@@ -46,7 +47,7 @@ impl Segment {
             summary,
             hidden: Hidden::default(),
             live_events: summary.events,
-            live_oldest_ms: summary.oldest_ms,
+            live_oldest_at: summary.oldest_at,
             draft,
             is_loaded: true,
         }
@@ -59,7 +60,7 @@ impl Segment {
     }
 
     pub(super) fn is_live(&self, entry: &Entry) -> bool {
-        entry.seq > self.hidden.upto_seq && entry.at_ms >= self.hidden.before_ms
+        entry.seq > self.hidden.upto_seq && entry.at >= self.hidden.before
     }
 }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ampora_time::WallTime;
+
 use super::draft::{Draft, Numbered};
 use super::format::Name;
 use super::open::{Spool, WriteState};
@@ -39,10 +41,10 @@ impl Spool {
         draft.append(&events).inspect_err(|_| self.discard_unflushed(&mut writer))?;
         writer.last_appended_seq = last.0;
         let summary = draft.summary();
-        let times = events.iter().map(|(_, event, _)| event.at_ms);
+        let times = events.iter().map(|(_, event, _)| event.at);
         self.update(name, |segment| {
             segment.live_events += summary.events - segment.summary.events;
-            segment.live_oldest_ms = times.fold(segment.live_oldest_ms, u64::min);
+            segment.live_oldest_at = times.fold(segment.live_oldest_at, WallTime::min);
             segment.summary = summary;
         });
         Ok(())
@@ -114,7 +116,7 @@ impl Spool {
             let summary = draft.summary();
             self.update(name, |segment| {
                 segment.summary = summary;
-                (segment.live_events, segment.live_oldest_ms) = (summary.events, summary.oldest_ms);
+                (segment.live_events, segment.live_oldest_at) = (summary.events, summary.oldest_at);
             });
             // If the tail cannot be cut now, the next append tries again.
             if let Err(error) = draft.cut_tail().and(self.recount(writer, name)) {

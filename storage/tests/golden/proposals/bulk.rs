@@ -3,6 +3,7 @@
 use ampora_raft::ids::DispatchId;
 use ampora_raft::proposal::{CreateDispatch, DispatchMove, MoveDispatch, Proposal};
 use ampora_raft::records::{Action, Bulk, BulkProgress, Selection, StopReason, Target};
+use ampora_time::FleetTime;
 
 use super::{selector, uid};
 
@@ -14,7 +15,8 @@ pub(super) fn proposals() -> Vec<Proposal> {
         (filter, StopReason::Incomplete),
     ];
     let creations = selections.map(|(selection, reason)| {
-        let progress = BulkProgress { batch: 5, opened_at_ms: 6, unhealthy: vec![uid(7)], stopped: Some(reason) };
+        let progress =
+            BulkProgress { batch: 5, opened_at: FleetTime::from_ms(6), unhealthy: vec![uid(7)], stopped: Some(reason) };
         let bulk = Bulk { selection, eligible: 300, offline: 3, incapable: 4, in_batches: true, progress };
         Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,

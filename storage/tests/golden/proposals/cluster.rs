@@ -7,8 +7,8 @@ use ampora_raft::proposal::{
     SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use ampora_raft::records::{JoinToken, MemberRole, Peer};
-use ampora_raft::time::DeadlineTime;
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
+use ampora_time::{DeadlineTime, WallTime};
 
 use super::entry;
 
@@ -22,7 +22,7 @@ pub(crate) fn join_token() -> JoinToken {
         hash: [8; 32],
         uses: 3,
         expires_at: DeadlineTime::from_ms(300),
-        created_ms: 70_000,
+        created_at: WallTime::from_ms(70_000),
         created_by: "admin".into(),
         redeemed: vec![([9; 32], NodeId(2)), ([10; 32], NodeId(300))],
     }
@@ -48,7 +48,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
     ];
     samples.extend(operator_requests());
     samples.extend([
-        Proposal::NoteClock(NoteClock { begins: true, wall_ms: 1_700_000_000_000 }),
+        Proposal::NoteClock(NoteClock { begins: true, wall_time: WallTime::from_ms(1_700_000_000_000) }),
         Proposal::NoteProgress(NoteProgress::default()),
         Proposal::NoteProgress(NoteProgress {
             confirmed: vec![(node, 300), (NodeId(300), 0)],

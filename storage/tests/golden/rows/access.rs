@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
-use ampora_raft::time::DeadlineTime;
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
 use crate::proposals::{enrollment_token, token, uid};
 
@@ -40,16 +40,16 @@ fn outcomes() -> Vec<Outcome> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let outcome_rows = outcomes()
-        .into_iter()
-        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
+    let outcome_rows = outcomes().into_iter().map(|outcome| {
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
+    });
     let mut rows: Vec<_> = outcome_rows.collect();
     rows.push(Row::EnrollmentToken(Arc::new(enrollment_token())));
     rows.push(Row::Enrollment(Arc::new(Enrollment {
         agent: uid(1),
         token: "id".into(),
         labels: vec![("env".into(), "prod".into())],
-        enrolled_ms: 7,
+        enrolled_at: WallTime::from_ms(7),
     })));
     let sessions = BROWSER_CHANGES[..2].iter().try_fold(BrowserSessions::default(), |sessions, change| {
         sessions.with_change(*change, DeadlineTime::from_ms(0))

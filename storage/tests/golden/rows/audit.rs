@@ -1,7 +1,8 @@
 //! A sample audit record.
 
+use ampora_time::{DeadlineTime, WallTime};
+
 use super::{Arc, AuditRecord};
-use ampora_raft::time::DeadlineTime;
 
 /// Returns a record whose actor, client address, request ID and target are each `bytes` long.
 pub(super) fn record(bytes: usize) -> AuditRecord {
@@ -9,7 +10,7 @@ pub(super) fn record(bytes: usize) -> AuditRecord {
     let mut record = AuditRecord {
         seq: 300,
         index: 1_000_000,
-        at_ms: 1_700_000_000_000,
+        at: WallTime::from_ms(1_700_000_000_000),
         deadline_time: DeadlineTime::from_ms(5_000),
         actor: text.clone(),
         from: text.clone(),

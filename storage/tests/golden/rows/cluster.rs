@@ -11,6 +11,7 @@ use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{ClusterHead, Lease, Liveness, LogProgress, MemberNote};
 use ampora_raft::rows::Row;
 use ampora_storage::codec::{EnvelopeKind, encode};
+use ampora_time::{FleetTime, WallTime};
 
 use crate::proposals::cluster::{join_token, peer};
 
@@ -42,27 +43,28 @@ fn outcomes() -> Vec<Outcome> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let outcome_rows = outcomes()
-        .into_iter()
-        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
-    let liveness =
-        |draining, lost_ms| Row::Liveness(Arc::new(Liveness { ttl_ms: 10_000, expires_ms: 300, draining, lost_ms }));
+    let outcome_rows = outcomes().into_iter().map(|outcome| {
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
+    });
+    let liveness = |draining, lost_at| {
+        Row::Liveness(Arc::new(Liveness { ttl_ms: 10_000, expires_at: FleetTime::from_ms(300), draining, lost_at }))
+    };
     let mut rows: Vec<_> = outcome_rows.collect();
-    rows.extend([liveness(false, None), liveness(true, Some(301))]);
+    rows.extend([liveness(false, None), liveness(true, Some(FleetTime::from_ms(301)))]);
     rows.push(Row::Lease(Arc::new(Lease {
         name: "rollout".into(),
         node: NodeId(2),
         epoch: Epoch(3),
         fence: Fence(300),
-        not_before_ms: 301,
-        acquired_ms: 302,
+        not_before: FleetTime::from_ms(301),
+        acquired_at: FleetTime::from_ms(302),
         lock_delay_ms: 303,
     })));
     rows.push(Row::Peer(Arc::new(peer(2))));
     rows.push(Row::JoinToken(Arc::new(join_token())));
     rows.push(Row::ClusterHead(Arc::new(ClusterHead {
         next_node: 4,
-        floor_ms: 300,
+        floor: FleetTime::from_ms(300),
         removed: vec![NodeId(2), NodeId(301)],
         removed_below: 1,
     })));
@@ -71,12 +73,20 @@ pub(super) fn rows() -> Vec<Row> {
 
 /// Returns the notes about members.
 pub(super) fn member_notes() -> Vec<Row> {
-    let transfer_outcome =
-        IdempotencyRow { digest: [1; 32], outcome: Outcome::LeaderAsked { term: 300 }, index: 2, at_ms: 3 };
+    let transfer_outcome = IdempotencyRow {
+        digest: [1; 32],
+        outcome: Outcome::LeaderAsked { term: 300 },
+        index: 2,
+        at: FleetTime::from_ms(3),
+    };
     vec![
         Row::Idempotency(Arc::new(transfer_outcome)),
         Row::MemberNote(Arc::new(MemberNote::Demoted)),
-        Row::MemberNote(Arc::new(MemberNote::Removed { key: [7; 32], name: "host".into(), removed_ms: 70_000 })),
+        Row::MemberNote(Arc::new(MemberNote::Removed {
+            key: [7; 32],
+            name: "host".into(),
+            removed_at: WallTime::from_ms(70_000),
+        })),
     ]
 }
 
@@ -94,11 +104,12 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
     token.redeemed = vec![([255; 32], NodeId(NODE_ID_MAX)); JOIN_USES_MAX as usize];
     let head = ClusterHead {
         next_node: u64::MAX,
-        floor_ms: u64::MAX,
+        floor: FleetTime::MAX,
         removed: vec![NodeId(NODE_ID_MAX); REMOVED_MAX],
         removed_below: u64::MAX,
     };
-    let removed = MemberNote::Removed { key: [255; 32], name: "x".repeat(TEXT_BYTES_MAX).into(), removed_ms: u64::MAX };
+    let removed =
+        MemberNote::Removed { key: [255; 32], name: "x".repeat(TEXT_BYTES_MAX).into(), removed_at: WallTime::MAX };
     let progress = LogProgress { confirmed: vec![(NodeId(NODE_ID_MAX), u64::MAX); CONFIRMED_MAX] };
     for row in [
         Row::LogProgress(Arc::new(progress)),

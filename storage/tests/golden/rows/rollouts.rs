@@ -6,6 +6,7 @@ use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
+use ampora_time::{FleetTime, WallTime};
 
 use super::{hash, uid};
 
@@ -15,13 +16,14 @@ pub(super) fn group_states_and_rules() -> [Row; 3] {
     let candidate = Candidate {
         base: 1 << 40,
         size: 10,
-        opened_at_ms: 300,
-        opened_ms: 400,
-        settled_at_ms: Some(70_000),
+        opened_at_fleet: FleetTime::from_ms(300),
+        opened_at: WallTime::from_ms(400),
+        settled_at: Some(FleetTime::from_ms(70_000)),
         failed: vec![uid(1), uid(2)],
         ..Candidate::new(hash(2))
     };
-    let quarantined = Quarantined { version: reference.clone(), reason: "no".into(), failures: 3, since_ms: 5 };
+    let quarantined =
+        Quarantined { version: reference.clone(), reason: "no".into(), failures: 3, since: WallTime::from_ms(5) };
     let rollout = Rollout {
         group: "edge".into(),
         revision: 12,
@@ -59,11 +61,11 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
             to: version(2),
             plan: if is_slow_start { RolloutPlan::SlowStart } else { RolloutPlan::AllAtOnce },
             started_by: "admin".into(),
-            started_ms: 5,
+            started_at: WallTime::from_ms(5),
             state,
             reason: "why".into(),
-            changed_ms: 6,
-            changed_at_ms: 7,
+            changed_at: WallTime::from_ms(6),
+            changed_at_fleet: FleetTime::from_ms(7),
             counts: RolloutCounts { agents: 70_000, confirmed: 300, failed: 3, unhealthy: 2, silent: 1 },
             failures: vec![RolloutFailure {
                 message: "no such exporter".into(),
@@ -72,7 +74,7 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
             }],
             first_batch: vec![uid(1)],
             stages: Vec::new(),
-            held_until_ms: None,
+            held_until: None,
             gate: None,
             inherits_offers: false,
         })
@@ -84,8 +86,9 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
         Outcome::Rejected(Rejection::RolloutSettled(RolloutId(300))),
         Outcome::Rejected(Rejection::ConfigurationInUse { configuration: "conf".into(), group: "edge".into() }),
     ];
-    let outcomes = outcomes
-        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
+    let outcomes = outcomes.map(|outcome| {
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
+    });
     let records = records.into_iter().map(Row::RolloutRecord);
     records.chain(outcomes).collect()
 }

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
+
 use super::Owner;
 use super::report::{apply_update, is_within_limits};
 use crate::effect::Effect;
@@ -52,7 +54,7 @@ impl Fleet {
         agent.session = Some(Session { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
+        let updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_time));
         let failure = updated.as_ref().and_then(|updated| ReportedFailure::of(&agent, updated));
         let may_change_group = created || updated.is_some();
         self.put_agent(cx, updated.unwrap_or(agent));
@@ -73,11 +75,16 @@ impl Fleet {
 
 /// Returns a copy of the record with the first report applied. Returns `None` if the record would be too large; the
 /// session is then granted without the report.
-fn with_report(agent: &AgentRecord, owner: Owner, first_report: &AgentUpdate, wall_ms: u64) -> Option<AgentRecord> {
+fn with_report(
+    agent: &AgentRecord,
+    owner: Owner,
+    first_report: &AgentUpdate,
+    wall_time: WallTime,
+) -> Option<AgentRecord> {
     let mut updated = agent.clone();
-    apply_update(&mut updated, first_report, wall_ms);
+    apply_update(&mut updated, first_report, wall_time);
     updated.home = owner.node;
-    updated.last_change_ms = wall_ms;
+    updated.last_change = wall_time;
     is_within_limits(&updated).then_some(updated)
 }
 
@@ -96,8 +103,8 @@ pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> Ag
         home: owner.node,
         session: None,
         released: None,
-        first_seen_ms: cx.wall_ms,
-        last_change_ms: cx.wall_ms,
+        first_seen: cx.wall_time,
+        last_change: cx.wall_time,
         custom_capabilities: Vec::new(),
     }
 }

@@ -42,13 +42,13 @@ impl Fleet {
         let previous = self.enrollments.get(&agent);
         let old_labels = previous.map_or(&[][..], |previous| &previous.labels);
         replace_token_labels(&mut record, old_labels, &token.labels);
-        record.last_change_ms = cx.wall_ms;
+        record.last_change = cx.wall_time;
         if record_bytes(&record) > AgentRecord::BYTES_MAX {
             return OpOutcome::TooLarge;
         }
         self.put_agent(cx, record);
         let enrollment =
-            Enrollment { agent, token: Arc::clone(&token.id), labels: token.labels.clone(), enrolled_ms: cx.wall_ms };
+            Enrollment { agent, token: Arc::clone(&token.id), labels: token.labels.clone(), enrolled_at: cx.wall_time };
         self.put_enrollment(cx, enrollment);
         cx.effect(Effect::AgentChanged { uid: agent, may_change_group: true });
         OpOutcome::Done

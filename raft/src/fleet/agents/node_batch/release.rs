@@ -29,7 +29,7 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         agent.session = None;
-        agent.released = Some(Box::new(Released { reason, at_ms: cx.time_ms, wall_ms: cx.wall_ms, last_sequence }));
+        agent.released = Some(Box::new(Released { reason, at: cx.fleet_time, wall_time: cx.wall_time, last_sequence }));
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged { uid, may_change_group: false });
         OpOutcome::Done

@@ -55,8 +55,8 @@ impl Fleet {
             } else if let Some(delivery) = self.delivery(dispatch, from) {
                 // The dispatch already has a delivery for the new uid, so this one cannot be moved.
                 let state = DeliveryState::Failed(DeliveryError::AgentForgotten);
-                let finished_ms = Some(cx.wall_ms);
-                let delivery = Delivery { state, finished_ms, ..(**delivery).clone() };
+                let finished_at = Some(cx.wall_time);
+                let delivery = Delivery { state, finished_at, ..(**delivery).clone() };
                 self.put_delivery(cx, delivery);
             }
         }

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use ampora_time::WallTime;
+
 use super::Owner;
 use crate::effect::Effect;
 use crate::fleet::Fleet;
@@ -37,7 +39,7 @@ impl Fleet {
         {
             health.precedes_offer = !health.healthy;
         }
-        apply_update(&mut agent, update, cx.wall_ms);
+        apply_update(&mut agent, update, cx.wall_time);
         agent.home = owner.node;
         if agent == **stored {
             return OpOutcome::Done;
@@ -46,7 +48,7 @@ impl Fleet {
             return OpOutcome::TooLarge;
         }
         let may_change_group = agent.description != stored.description;
-        agent.last_change_ms = cx.wall_ms;
+        agent.last_change = cx.wall_time;
         let failure = ReportedFailure::of(stored, &agent);
         let recovered_hash = stored.config.failed_hash.filter(|_| agent.config.failed_hash.is_none());
         self.put_agent(cx, agent);
@@ -62,7 +64,7 @@ impl Fleet {
 }
 
 /// Merges the parts that are present in `update` into the record.
-pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms: u64) {
+pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_time: WallTime) {
     if let Some(description) = &update.description {
         agent.description = Arc::clone(description);
     }
@@ -70,7 +72,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
         agent.capabilities = capabilities;
     }
     if let Some(health) = &update.health {
-        agent.health = Some(merge_health(agent.health.as_ref(), health, wall_ms));
+        agent.health = Some(merge_health(agent.health.as_ref(), health, wall_time));
     }
     // Record the offer before the status: if an update contains both, the offer happened first.
     if let Some(hash) = update.sent_hash {
@@ -101,11 +103,11 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
     }
 }
 
-/// Combines the reported health with the stored one. `since_ms` only changes when `healthy` changes.
-fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
+/// Combines the reported health with the stored one. `since` only changes when `healthy` changes.
+fn merge_health(stored: Option<&Health>, reported: &Health, wall_time: WallTime) -> Health {
     let unchanged = stored.filter(|stored| stored.healthy == reported.healthy);
     Health {
-        since_ms: unchanged.map_or(wall_ms, |stored| stored.since_ms),
+        since: unchanged.map_or(wall_time, |stored| stored.since),
         precedes_offer: unchanged.is_some_and(|stored| stored.precedes_offer),
         ..reported.clone()
     }

@@ -1,5 +1,7 @@
 //! Tests how nodes join and leave a cluster.
 
+use ampora_time::{FleetTime, WallTime};
+
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_MAX};
@@ -49,7 +51,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
     assert_eq!(log.fleet.cluster_head().next_node, 3);
     assert_eq!(log.outcome(redeem("a", peer(0, 3))), joined(3), "one use was left");
     assert_eq!(log.outcome(redeem("a", peer(0, 4))), rejected(Rejection::JoinTokenSpent));
-    log.at(1_000);
+    log.at(FleetTime::from_ms(1_000));
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2), "a member can repeat its request");
     let token = log.fleet.join_tokens().next().unwrap();
     assert_eq!(token.redeemed, [([2; 32], NodeId(2)), ([3; 32], NodeId(3))]);
@@ -76,17 +78,17 @@ fn an_unknown_or_expired_token_changes_nothing() {
     let id_too_high = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
     assert!(matches!(id_too_high, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.fleet, before);
-    log.at(1_000);
+    log.at(FleetTime::from_ms(1_000));
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenExpired));
 }
 
 #[test]
 fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
-    for wall_ms in [1_000, 11_000] {
-        log.outcome(Proposal::NoteClock(NoteClock { begins: true, wall_ms }));
+    for wall_time in [1_000, 11_000].map(WallTime::from_ms) {
+        log.outcome(Proposal::NoteClock(NoteClock { begins: true, wall_time }));
     }
-    assert_eq!(log.fleet.meta().time_ms, 0);
+    assert_eq!(log.fleet.meta().fleet_time, FleetTime::ZERO);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenExpired));
 }
 
@@ -185,7 +187,7 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
         let refusal = log.outcome(create("more", uses));
         assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));
     }
-    log.at(1_000);
+    log.at(FleetTime::from_ms(1_000));
     assert_eq!(log.outcome(create("t1", 1)), rejected(Rejection::TokenExists("t1".into())));
     assert_eq!(log.outcome(create("more", 1)), Outcome::JoinToken("more".into()));
     assert_eq!(log.fleet.join_tokens().count(), JOIN_TOKENS_MAX);
@@ -223,8 +225,14 @@ fn a_restore_creates_a_single_node_cluster() {
     log.tick(&[]);
     log.acquire_ok("rollout", SECOND);
     log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 500 }));
-    let restore =
-        Restore { node: NODE, lineage: 77, index: 900, wall_ms: 5_000, backup_ms: 4_000, source: "snap".into() };
+    let restore = Restore {
+        node: NODE,
+        lineage: 77,
+        index: 900,
+        wall_time: WallTime::from_ms(5_000),
+        backup_at: WallTime::from_ms(4_000),
+        source: "snap".into(),
+    };
     let mut standalone = Log::with_node().fleet;
     standalone.restore(&restore);
     assert!(standalone.row(&RowKey::ClusterHead).is_none(), "there were no cluster rows");
@@ -238,7 +246,7 @@ fn a_restore_creates_a_single_node_cluster() {
     ];
     assert_eq!(remaining, [0; 4]);
     let head = fleet.cluster_head();
-    assert_eq!((head.next_node, head.floor_ms), (3 + RESTORE_OFFSET, 0));
+    assert_eq!((head.next_node, head.floor), (3 + RESTORE_OFFSET, FleetTime::ZERO));
     for key in [RowKey::Peer(SECOND), RowKey::Lease("rollout".into()), RowKey::JoinToken("a".into())] {
         assert!(applied.dirty.contains(&key), "{key:?} should be removed from disk");
     }

@@ -3,6 +3,8 @@
 //! Each holder gets a higher number, the fence. After a holder fails, other nodes must wait for the lock delay, which
 //! is 5 s in these tests.
 
+use ampora_time::{FleetTime, WallTime};
+
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
 use crate::proposal::{CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteClock, ReleaseLease, RolloutMove};
@@ -30,15 +32,15 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
 fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
     let mut log = Log::with_two_live_nodes();
     let (rollout_fence, retention_fence) = (log.acquire_ok("rollout", NODE), log.acquire_ok("retention", NODE));
-    log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
+    log.at(FleetTime::from_ms(TTL_MS)).tick(&[(SECOND, Epoch(1))]);
     assert!(!log.is_live(NODE));
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
-    log.at(TTL_MS + 4_999);
+    log.at(FleetTime::from_ms(TTL_MS + 4_999));
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
     log.register(NODE);
     assert_eq!(log.acquire("retention", SECOND), busy(NODE, retention_fence));
     assert!(log.acquire_ok("retention", NODE) > retention_fence);
-    log.at(TTL_MS + 5_000);
+    log.at(FleetTime::from_ms(TTL_MS + 5_000));
     assert!(log.acquire_ok("rollout", SECOND) > rollout_fence);
 }
 
@@ -46,10 +48,10 @@ fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
 fn a_restart_ends_the_leases_of_the_previous_epoch() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    log.at(1_000).register(NODE);
+    log.at(FleetTime::from_ms(1_000)).register(NODE);
     assert!(!log.fleet.holds("rollout", fence));
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
-    log.at(6_000);
+    log.at(FleetTime::from_ms(6_000));
     assert!(log.acquire_ok("rollout", SECOND) > fence);
 }
 
@@ -74,7 +76,7 @@ fn an_orderly_shutdown_releases_leases_immediately() {
 fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
+    let note = Proposal::NoteClock(NoteClock { begins: false, wall_time: WallTime::ZERO });
     let propose =
         |log: &mut Log, proposal: &Proposal, fence| log.outcome(proposal.clone().under_lease("rollout".into(), fence));
     let stale = rejected(Rejection::StaleLease("rollout".into()));
@@ -85,9 +87,9 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let step = Proposal::MoveRollout(MoveRollout { group: "edge".into(), seen: 1, to: RolloutMove::Settle });
     let outcome = propose(&mut log, &step, fence);
     assert_eq!(outcome, log.outcome(step), "the inner rejection is returned");
-    log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
+    log.at(FleetTime::from_ms(TTL_MS)).tick(&[(SECOND, Epoch(1))]);
     assert_eq!(propose(&mut log, &note, fence), stale);
-    log.at(TTL_MS + 5_000);
+    log.at(FleetTime::from_ms(TTL_MS + 5_000));
     let new_fence = log.acquire_ok("rollout", SECOND);
     assert_eq!(propose(&mut log, &note, fence), stale);
     assert_eq!(propose(&mut log, &note, new_fence), Outcome::Done);
@@ -97,7 +99,7 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
 fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteClock(NoteClock { begins: false, wall_ms: 0 });
+    let note = Proposal::NoteClock(NoteClock { begins: false, wall_time: WallTime::ZERO });
     let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(1) });
     for inner in [note.clone().under_lease("rollout".into(), fence), note.clone().by_operator("".into()), cancel] {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));

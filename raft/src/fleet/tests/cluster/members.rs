@@ -1,5 +1,7 @@
 //! Tests promoting and demoting members, transferring leadership, and removing nodes.
 
+use ampora_time::WallTime;
+
 use super::joining::{joined, redeem};
 use super::*;
 use crate::effect::Effect;
@@ -150,9 +152,9 @@ fn removing_a_node_removes_its_token() {
                 name: "admin".into(),
                 role: Role::Admin,
                 hash: [u8::try_from(node.0).unwrap(); 32],
-                created_ms: 5,
+                created_at: WallTime::from_ms(5),
                 expires_at: None,
-                expires_wall_ms: None,
+                expires_at_wall: None,
                 created_by: None,
             },
         })

@@ -6,12 +6,13 @@ mod liveness;
 mod members;
 mod progress;
 
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
+
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::outcome::Rejection;
 use crate::proposal::{AcquireLease, Tick};
 use crate::records::{JoinToken, Peer};
-use crate::time::DeadlineTime;
 
 /// The duration of a liveness lease, in milliseconds.
 const TTL_MS: u64 = 10_000;
@@ -24,8 +25,8 @@ fn rejected(rejection: Rejection) -> Outcome {
 
 impl Log {
     /// Sets the fleet time of the following entries.
-    fn at(&mut self, time_ms: u64) -> &mut Self {
-        self.time_ms = time_ms;
+    fn at(&mut self, fleet_time: FleetTime) -> &mut Self {
+        self.fleet_time = fleet_time;
         self
     }
 
@@ -72,7 +73,7 @@ fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
         hash: [id.as_bytes()[0]; 32],
         uses,
         expires_at: DeadlineTime::from_ms(expires_ms),
-        created_ms: 3,
+        created_at: WallTime::from_ms(3),
         created_by: "".into(),
         redeemed: Vec::new(),
     }

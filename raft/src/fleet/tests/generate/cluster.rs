@@ -1,5 +1,6 @@
 //! Generates random proposals about the nodes of a small cluster: joins, roles, liveness and leases.
 
+use ampora_time::{DeadlineTime, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -10,7 +11,6 @@ use crate::proposal::{
     PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use crate::records::{JoinToken, MemberRole, Peer};
-use crate::time::DeadlineTime;
 
 fn node() -> impl Strategy<Value = NodeId> {
     (1..5_u64).prop_map(NodeId)
@@ -46,7 +46,7 @@ fn create_join_token() -> impl Strategy<Value = Proposal> {
                 id: id.into(),
                 uses,
                 expires_at: DeadlineTime::from_ms(expires_ms),
-                created_ms: 5,
+                created_at: WallTime::from_ms(5),
                 created_by: "".into(),
                 redeemed: vec![([9; 32], NodeId(9))],
             },
@@ -78,7 +78,7 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         1 => progress,
         1 => (any::<bool>(), number())
-            .prop_map(|(begins, wall_ms)| Proposal::NoteClock(NoteClock { begins, wall_ms })),
+            .prop_map(|(begins, ms)| Proposal::NoteClock(NoteClock { begins, wall_time: WallTime::from_ms(ms) })),
         1 => (0..300_u64).prop_map(|grace_ms| Proposal::LeaderStart(LeaderStart { grace_ms })),
         4 => (0..1_500_u64, renewals)
             .prop_map(|(ttl_ms, renewals)| Proposal::Tick(Tick { ttl_ms, renewals })),

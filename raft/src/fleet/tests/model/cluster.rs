@@ -1,5 +1,7 @@
 //! Checks the invariants of nodes, leases and peers that must hold after every log entry.
 
+use ampora_time::FleetTime;
+
 use super::super::*;
 use crate::effect::Effect;
 use crate::proposal::{AcquireLease, DrainNode, LeaveNode, PutPeer, RedeemJoinToken, ReleaseLease, Tick, UnderLease};
@@ -36,8 +38,8 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
     for node in after.nodes() {
         let liveness = after.liveness(node.id);
         if let Some(lease) = liveness {
-            assert_eq!(lease.lost_ms.is_none(), node.live, "{node:?} {lease:?}");
-            assert!(node.live || lease.lost_ms <= Some(after.meta().time_ms));
+            assert_eq!(lease.lost_at.is_none(), node.live, "{node:?} {lease:?}");
+            assert!(node.live || lease.lost_at <= Some(after.meta().fleet_time));
         }
         let old = before.node(node.id);
         if old.map(|old| (old.live, old.epoch)) != Some((node.live, node.epoch)) {
@@ -58,8 +60,8 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
         applied.effects.contains(&effect)
     };
     for lease in after.leases() {
-        // `not_before_ms` is the end of the lock delay, which is set only when the holder has failed.
-        assert_eq!(lease.not_before_ms == 0, after.is_lease_held(lease));
+        // `not_before` is the end of the lock delay, which is set only when the holder has failed.
+        assert_eq!(lease.not_before == FleetTime::ZERO, after.is_lease_held(lease));
         assert!(lease.fence.0 <= after.meta().fence);
         let old = before.lease(&lease.name);
         assert!(old == Some(lease) || has_effect(&lease.name));
@@ -77,7 +79,7 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
 /// A live node never loses a lease to another node. After a failure, others wait for the lock delay.
 fn assert_valid_takeover(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease) {
     assert!(!before.is_lease_held(old), "{new:?} took {old:?}");
-    let waited = old.not_before_ms <= after.meta().time_ms;
+    let waited = old.not_before <= after.meta().fleet_time;
     assert!(waited || old.node == new.node, "{new:?} took {old:?} early");
 }
 

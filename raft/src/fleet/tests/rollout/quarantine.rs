@@ -98,10 +98,10 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     let mut log = settled_log();
     assign_version(&mut log, 2, Pace::AllAtOnce);
     // A *candidate* is a version whose failures are being counted.
-    let ends_ms = log.time_ms + RolloutRules::default().confirm_timeout_ms;
-    assert_eq!(log.fleet.candidates(ends_ms).count(), 1);
-    assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
-    log.time_ms = ends_ms + 1;
+    let ends_at = log.fleet_time + RolloutRules::default().confirm_timeout_ms;
+    assert_eq!(log.fleet.candidates(ends_at).count(), 1);
+    assert_eq!(log.fleet.candidates(ends_at + 1).count(), 0);
+    log.fleet_time = ends_at + 1;
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     let rollout = log.fleet.rollout("g").unwrap();
     assert!(rollout.candidate.as_ref().unwrap().failed.is_empty());

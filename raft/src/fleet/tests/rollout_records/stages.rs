@@ -1,5 +1,6 @@
 //! Staged rollouts: coverage, gates, schedules and the commands of operators.
 
+use ampora_time::WallTime;
 use proptest::prelude::*;
 
 use super::*;
@@ -21,7 +22,7 @@ fn canary_request(version: u8, on_gate: GateAction) -> StartRollout {
         version: Some(version.into()),
         rendered: Rendered { hashes: Some((hash(version), hash(version))), ..Rendered::default() },
         plan: Some(Arc::new(StagedPlan { stages: stages.into(), on_gate, ..StagedPlan::default() })),
-        held_until_ms: None,
+        held_until: None,
         replaces: None,
     }
 }
@@ -121,7 +122,7 @@ fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     steer(&mut log, RolloutCommand::Pause);
     // The change window closes until wall time 9, which stops offers.
-    apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
+    apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(Some(WallTime::from_ms(9)))));
     steer(&mut log, RolloutCommand::Resume);
     steer(&mut log, ADVANCE);
     assert_contained(&mut log);
@@ -158,7 +159,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
         }
         let again = StartRollout {
             replaces: Some(newest_record(&log).id),
-            held_until_ms: Some(9),
+            held_until: Some(WallTime::from_ms(9)),
             ..canary_request(2, GateAction::RollBack)
         };
         log.outcome(Proposal::StartRollout(Box::new(again)));
@@ -239,7 +240,8 @@ fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
 /// Depending on the action, `n` is a version, the number of an agent, or the size of a stage.
 fn apply_action(log: &mut Log, action: usize, n: u8) {
     let moves =
-        [StageMove::Soak, StageMove::EndSoak, StageMove::Hold(Some(1)), StageMove::Hold(None)].map(RolloutMove::Stage);
+        [StageMove::Soak, StageMove::EndSoak, StageMove::Hold(Some(WallTime::from_ms(1))), StageMove::Hold(None)]
+            .map(RolloutMove::Stage);
     let moves = [&moves[..], &[open_stage(n.into()), RolloutMove::Settle, RolloutMove::Fail]].concat();
     let commands =
         [RolloutCommand::Pause, RolloutCommand::Resume, RolloutCommand::RollBack, RolloutCommand::Cancel, ADVANCE];

@@ -10,11 +10,11 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, TrimAudit};
 use ampora_raft::selector::Selector;
-use ampora_raft::time::{Clock, DeadlineTime};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::{BootTime, Clock, DeadlineTime, WallTime};
 
 use super::*;
 
@@ -38,23 +38,23 @@ struct SettableClock {
 }
 
 impl Clock for SettableClock {
-    fn boot_ms(&self) -> u64 {
-        self.boot_ms.fetch_add(1, Ordering::Relaxed)
+    fn boot_time(&self) -> BootTime {
+        BootTime::from_ms(self.boot_ms.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn wall_ms(&self) -> u64 {
-        self.wall_ms.load(Ordering::Relaxed)
+    fn wall_time(&self) -> WallTime {
+        WallTime::from_ms(self.wall_ms.load(Ordering::Relaxed))
     }
 }
 
 /// Starts the log on `kv` at the given wall time and records the downtime.
-async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
+async fn start(kv: &CrashKv, wall_time: WallTime) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
     let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
     let clock = Arc::new(SettableClock::default());
-    clock.wall_ms.store(wall_ms, Ordering::Relaxed);
+    clock.wall_ms.store(wall_time.as_ms(), Ordering::Relaxed);
     let log = Log::new(kv, flusher);
     let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
     let consensus = started.await.unwrap();
@@ -111,13 +111,13 @@ async fn trim(consensus: &Consensus, node: NodeId, retention_ms: u64) -> Result<
     Ok(count == AUDIT_TRIM_MAX)
 }
 
-const WALL_MS: u64 = 1_700_000_000_000;
+const WALL_TIME: WallTime = WallTime::from_ms(1_700_000_000_000);
 
 #[test]
 fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
     run(async {
         let kv = CrashKv::default();
-        let after_days = |days| WALL_MS + days * DAY_MS;
+        let after_days = |days| WALL_TIME + days * DAY_MS;
         let first = start(&kv, after_days(0)).await;
         for priority in 0..300 {
             change_group(&first, priority).await;
@@ -147,10 +147,10 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
 fn downtime_counts_toward_deadlines() {
     run(async {
         let kv = CrashKv::default();
-        let after_hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;
+        let after_hours = |hours: u64| WALL_TIME + hours * DAY_MS / 24;
         let deadline_time = |consensus: &Consensus| {
             let view = consensus.view();
-            view.fleet.deadline_time(view.fleet.meta().time_ms)
+            view.fleet.deadline_time(view.fleet.meta().fleet_time)
         };
         let first = start(&kv, after_hours(5)).await;
         let before = deadline_time(&first);
@@ -173,7 +173,7 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
         let record = AuditRecord {
             seq: 1,
             index: 1,
-            at_ms: 1,
+            at: WallTime::from_ms(1),
             deadline_time: DeadlineTime::from_ms(deadline_ms),
             actor: "a".into(),
             from: "".into(),

@@ -40,8 +40,8 @@ async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
     planner.begin();
     loop {
         let view = consensus.view();
-        let now_ms = consensus.fleet_time_ms();
-        let removal = match planner.next(&view.fleet, view.applied_index, now_ms) {
+        let now = consensus.fleet_time();
+        let removal = match planner.next(&view.fleet, view.applied_index, now) {
             RetentionStep::Done => return,
             RetentionStep::Continue => {
                 tokio::task::yield_now().await;

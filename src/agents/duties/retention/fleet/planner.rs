@@ -8,6 +8,7 @@ use ampora_raft::fleet::{Fleet, is_bare, is_past_retention};
 use ampora_raft::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::Retention;
 use ampora_raft::records::{AgentRecord, Session};
+use ampora_time::FleetTime;
 
 use crate::duties::retention::exported::ExportProgress;
 
@@ -95,14 +96,14 @@ pub(super) struct RetentionPlanner {
     /// The node epochs that have ended but still have agent sessions, with the time at which each was first noticed.
     ///
     /// A node starts a new epoch whenever it registers. The map has at most one entry per agent.
-    ended_epochs: BTreeMap<(NodeId, Epoch), u64>,
+    ended_epochs: BTreeMap<(NodeId, Epoch), FleetTime>,
     /// The value of `ended_epochs` at the end of the previous pass.
-    previously_ended_epochs: BTreeMap<(NodeId, Epoch), u64>,
+    previously_ended_epochs: BTreeMap<(NodeId, Epoch), FleetTime>,
     phase: PassPhase,
     /// A proposal to repeat because it reached the row limit of an entry.
     removal_to_repeat: Option<Retention>,
     /// A fleet time and the log index at that time. All uploads up to that index were made by that time.
-    upload_checkpoint: Option<(u64, u64)>,
+    upload_checkpoint: Option<(FleetTime, u64)>,
 }
 
 impl RetentionPlanner {
@@ -147,16 +148,16 @@ impl RetentionPlanner {
     }
 
     /// Advances the pass by one step.
-    pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
+    pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now: FleetTime) -> RetentionStep {
         if let Some(removal) = self.removal_to_repeat.take() {
             return RetentionStep::Propose(removal);
         }
         match std::mem::replace(&mut self.phase, PassPhase::Over) {
-            PassPhase::Agents(after) => self.scan_agents(fleet, after, now_ms),
+            PassPhase::Agents(after) => self.scan_agents(fleet, after, now),
             PassPhase::Versions(after) => self.scan_versions(fleet, after.as_deref()),
             PassPhase::Dispatches => {
                 self.phase = PassPhase::IdempotencyKeys;
-                let dispatches = self.due_dispatches(fleet, now_ms);
+                let dispatches = self.due_dispatches(fleet, now);
                 if dispatches.len() == DISPATCHES_STEP {
                     self.phase = PassPhase::Dispatches;
                 }
@@ -164,21 +165,21 @@ impl RetentionPlanner {
             }
             PassPhase::IdempotencyKeys => {
                 self.phase = PassPhase::Uploads;
-                let is_due = |at_ms: u64| at_ms.saturating_add(KEY_KEPT_MS) <= now_ms;
-                propose_if(fleet.oldest_key_ms().is_some_and(is_due), || Retention::ExpireKeys)
+                let is_due = |at: FleetTime| at + KEY_KEPT_MS <= now;
+                propose_if(fleet.oldest_key_at().is_some_and(is_due), || Retention::ExpireKeys)
             }
-            PassPhase::Uploads => self.scan_uploads(fleet, index, now_ms),
+            PassPhase::Uploads => self.scan_uploads(fleet, index, now),
             PassPhase::Over => RetentionStep::Done,
         }
     }
 
     /// Returns the next expired dispatches. Unexported dispatches are included, oldest first, only while the fleet has
     /// more than [`DISPATCHES_SOFT_MAX`] dispatches.
-    fn due_dispatches(&self, fleet: &Fleet, now_ms: u64) -> Vec<DispatchId> {
+    fn due_dispatches(&self, fleet: &Fleet, now: FleetTime) -> Vec<DispatchId> {
         let mut unexpired_count: usize = 0;
         let (mut due, mut unexported) = (Vec::new(), Vec::new());
         for dispatch in fleet.dispatches(None) {
-            if !is_past_retention(dispatch, now_ms) {
+            if !is_past_retention(dispatch, now) {
                 unexpired_count += 1;
             } else if self.export_progress.may_delete_dispatch(dispatch.id) {
                 due.push(dispatch.id);
@@ -193,7 +194,7 @@ impl RetentionPlanner {
         due
     }
 
-    fn scan_agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> RetentionStep {
+    fn scan_agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now: FleetTime) -> RetentionStep {
         self.phase = PassPhase::Versions(None);
         // Even if agents are never forgotten, those of a failed node are marked as disconnected.
         let (after_ms, bare_after_ms) = self.rules.forget_after_ms.unwrap_or((u64::MAX, u64::MAX));
@@ -206,7 +207,7 @@ impl RetentionPlanner {
             scanned += 1;
             self.phase = PassPhase::Agents(Some(record.uid));
             let retention_ms = if is_bare(record) { bare_after_ms } else { after_ms };
-            if self.is_expired(fleet, record, retention_ms, now_ms) {
+            if self.is_expired(fleet, record, retention_ms, now) {
                 agents.push(record.uid);
             }
         }
@@ -218,22 +219,22 @@ impl RetentionPlanner {
 
     /// Returns whether an agent has been disconnected for `retention_ms`, or has not reconnected in time after its node
     /// failed.
-    fn is_expired(&mut self, fleet: &Fleet, record: &AgentRecord, retention_ms: u64, now_ms: u64) -> bool {
+    fn is_expired(&mut self, fleet: &Fleet, record: &AgentRecord, retention_ms: u64, now: FleetTime) -> bool {
         match (record.session, record.released()) {
             (Some(_), _) if fleet.session_valid(record) => false,
-            (Some(session), _) => self.ms_since_epoch_ended(session, now_ms) >= self.rules.reconnect_grace_ms(),
-            (None, Some(released)) => released.at_ms.saturating_add(retention_ms) <= now_ms,
+            (Some(session), _) => self.ms_since_epoch_ended(session, now) >= self.rules.reconnect_grace_ms(),
+            (None, Some(released)) => released.at + retention_ms <= now,
             (None, None) => true,
         }
     }
 
     /// Returns the time since this planner first noticed that the session's epoch had ended. The fleet does not record
     /// when the epoch of a restarted node ended.
-    fn ms_since_epoch_ended(&mut self, session: Session, now_ms: u64) -> u64 {
+    fn ms_since_epoch_ended(&mut self, session: Session, now: FleetTime) -> u64 {
         let node_epoch = (session.node, session.epoch);
         let before = self.previously_ended_epochs.get(&node_epoch).copied();
-        let noticed_ms = self.ended_epochs.entry(node_epoch).or_insert(before.unwrap_or(now_ms));
-        now_ms.saturating_sub(*noticed_ms)
+        let noticed_at = self.ended_epochs.entry(node_epoch).or_insert(before.unwrap_or(now));
+        now.ms_since(*noticed_at)
     }
 
     fn scan_versions(&mut self, fleet: &Fleet, after: Option<&str>) -> RetentionStep {
@@ -254,19 +255,19 @@ impl RetentionPlanner {
 
     /// Finds expired uploads. They have no timestamp, so their age is inferred from their log
     /// index.
-    fn scan_uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
+    fn scan_uploads(&mut self, fleet: &Fleet, index: u64, now: FleetTime) -> RetentionStep {
         let Some(oldest) = fleet.oldest_staged_index() else {
             self.upload_checkpoint = None;
             return RetentionStep::Continue;
         };
         match self.upload_checkpoint {
-            Some((since_ms, _)) if now_ms < since_ms.saturating_add(UPLOAD_RETENTION_MS) => RetentionStep::Continue,
+            Some((since, _)) if now < since + UPLOAD_RETENTION_MS => RetentionStep::Continue,
             Some((_, until_index)) => {
-                self.upload_checkpoint = Some((now_ms, index));
+                self.upload_checkpoint = Some((now, index));
                 propose_if(oldest <= until_index, || Retention::DropStaged { until_index })
             }
             None => {
-                self.upload_checkpoint = Some((now_ms, index));
+                self.upload_checkpoint = Some((now, index));
                 RetentionStep::Continue
             }
         }

@@ -14,6 +14,7 @@ use ampora_raft::proposal::{
     SetLabels, StageBody,
 };
 use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Target, Transport};
+use ampora_time::{FleetTime, WallTime};
 
 use super::planner::{RetentionPlanner, RetentionRules, RetentionStep};
 use super::propose;
@@ -30,7 +31,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 struct TestFleet {
     fleet: Fleet,
     index: u64,
-    now_ms: u64,
+    now: FleetTime,
     batch_count: u64,
     planner: RetentionPlanner,
     /// The number of log entries that the planner proposed.
@@ -45,7 +46,7 @@ impl TestFleet {
         let mut fixture = TestFleet {
             fleet: Fleet::default(),
             index: 0,
-            now_ms: 1_000,
+            now: FleetTime::from_ms(1_000),
             batch_count: 0,
             planner: RetentionPlanner::new(rules, ExportProgress::default()),
             entry_count: 0,
@@ -75,7 +76,7 @@ impl TestFleet {
         self.index += 1;
         let mut origin = origin::of_node(NODE);
         origin.idempotency = key.map(|key| Idempotency { key: key.to_string().into(), digest: [0; 32] });
-        let entry = Entry { time_ms: self.now_ms, wall_ms: self.now_ms, origin, proposal };
+        let entry = Entry { fleet_time: self.now, wall_time: WallTime::from_ms(self.now.as_ms()), origin, proposal };
         let outcome = self.fleet.apply(self.index, &entry).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
         outcome
@@ -128,7 +129,7 @@ impl TestFleet {
             expires_in_ms: 1_000,
         });
         self.apply_with_key(Some(n), restart);
-        self.now_ms += 10 * MINUTE_MS;
+        self.now += 10 * MINUTE_MS;
         self.apply(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 256 }));
     }
 
@@ -143,7 +144,7 @@ impl TestFleet {
     fn run_pass(&mut self) {
         self.planner.begin();
         for _ in 0..10_000 {
-            match self.planner.next(&self.fleet, self.index, self.now_ms) {
+            match self.planner.next(&self.fleet, self.index, self.now) {
                 RetentionStep::Done => return,
                 RetentionStep::Continue => {}
                 RetentionStep::Propose(removal) => {
@@ -164,7 +165,7 @@ impl TestFleet {
     /// Advances time by `ms` in steps of `step_ms`, and runs a pass after each step.
     fn run_for(&mut self, ms: u64, step_ms: u64) {
         for _ in 0..ms / step_ms {
-            self.now_ms += step_ms;
+            self.now += step_ms;
             self.run_pass();
         }
     }
@@ -182,7 +183,7 @@ fn abandoned_uids_are_forgotten() {
         if n < 10_000 {
             fixture.disconnect(n);
         }
-        fixture.now_ms += 1_000;
+        fixture.now += 1_000;
     }
     assert_eq!(fixture.fleet.agent_records_len(), 10_000);
     fixture.run_for(DAY_MS, HOUR_MS);
@@ -363,16 +364,16 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = RetentionRules::new(None, TTL);
         let duty = leases::hold(server.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| async move {
-            let now_ms = lease.server().consensus.fleet_time_ms();
+            let now = lease.server().consensus.fleet_time();
             let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
             lease.server().history.take(usize::MAX);
             let view = lease.server().consensus.view();
             planner.begin();
             // The grace period starts when a pass first sees the dead owner.
-            while planner.next(&view.fleet, 1, now_ms) != RetentionStep::Done {}
-            let later_ms = now_ms + DAY_MS;
+            while planner.next(&view.fleet, 1, now) != RetentionStep::Done {}
+            let later = now + DAY_MS;
             planner.begin();
-            if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later_ms) {
+            if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later) {
                 propose(&lease, removal).await;
             }
             std::future::pending::<()>().await;

@@ -12,6 +12,7 @@ use ampora_raft::records::{
     AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
 };
 use ampora_raft::selector::Selector;
+use ampora_time::{FleetTime, WallTime};
 
 use super::*;
 
@@ -22,7 +23,7 @@ const HASH: ConfigHash = ConfigHash([1; 32]);
 #[derive(Default)]
 struct TestRollout {
     fleet: Fleet,
-    now_ms: u64,
+    now: FleetTime,
 }
 
 impl TestRollout {
@@ -61,7 +62,7 @@ impl TestRollout {
                 version: Some(1),
                 rendered: Rendered { hashes: Some((HASH, HASH)), ..Rendered::default() },
                 plan: Some(Arc::new(StagedPlan { stages: stages.into(), ..StagedPlan::default() })),
-                held_until_ms: None,
+                held_until: None,
                 replaces: None,
             })),
         ] {
@@ -71,9 +72,14 @@ impl TestRollout {
     }
 
     fn apply(&mut self, proposal: Proposal) {
-        self.now_ms += 1;
-        let entry = Entry { time_ms: self.now_ms, wall_ms: self.now_ms, origin: origin::of_node(NODE), proposal };
-        let outcome = self.fleet.apply(self.now_ms, &entry).outcome;
+        self.now += 1;
+        let entry = Entry {
+            fleet_time: self.now,
+            wall_time: WallTime::from_ms(self.now.as_ms()),
+            origin: origin::of_node(NODE),
+            proposal,
+        };
+        let outcome = self.fleet.apply(self.now.as_ms(), &entry).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
     }
 
@@ -120,7 +126,7 @@ impl TestRollout {
     }
 
     async fn census(&self) -> Census {
-        take(&self.fleet, self.now_ms).await.remove("g").unwrap()
+        take(&self.fleet, self.now).await.remove("g").unwrap()
     }
 }
 
@@ -131,7 +137,7 @@ fn health_update(healthy: bool) -> AgentUpdate {
             precedes_offer: false,
             status: "".into(),
             last_error: "".into(),
-            since_ms: 0,
+            since: WallTime::ZERO,
             body: None,
         }),
         ..AgentUpdate::default()

@@ -7,8 +7,9 @@ use ampora_raft::fleet::GateReading;
 use ampora_raft::proposal::{RolloutMove, StageMove};
 use ampora_raft::records::{Gate, RolloutRecord, RolloutRules, RolloutState, StageState, StagedPlan};
 use ampora_rollouts::coverage::tighten;
-use ampora_rollouts::phase::soaks_until_ms;
+use ampora_rollouts::phase::soaks_until;
 use ampora_rollouts::schedule::Schedule;
+use ampora_time::{FleetTime, WallTime};
 
 use super::super::stage_census::StageCensus;
 use super::{Decision, wait};
@@ -24,12 +25,12 @@ pub(crate) struct StagedInput<'a> {
     pub(crate) census: &'a StageCensus,
     pub(crate) rules: RolloutRules,
     /// Fleet time at which the current stage began to make offers or this duty started, whichever is later.
-    pub(crate) since_ms: u64,
+    pub(crate) since: FleetTime,
     /// Fleet time.
-    pub(crate) now_ms: u64,
-    pub(crate) wall_ms: u64,
+    pub(crate) now: FleetTime,
+    pub(crate) wall_time: WallTime,
     /// Wall time at which offers last started or resumed.
-    pub(crate) offering_since_ms: u64,
+    pub(crate) offering_since: WallTime,
 }
 
 /// Decides the next step.
@@ -37,14 +38,14 @@ pub(crate) struct StagedInput<'a> {
 /// The schedule is also evaluated while the rollout is paused. Otherwise, resuming outside the change window (the hours
 /// in which offers are allowed) would offer the version to agents.
 pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
-    let schedule = Schedule::of(input.plan, input.wall_ms);
-    if schedule.held_until_ms() != input.record.held_until_ms {
-        return step(StageMove::Hold(schedule.held_until_ms()));
+    let schedule = Schedule::of(input.plan, input.wall_time);
+    if schedule.held_until() != input.record.held_until {
+        return step(StageMove::Hold(schedule.held_until()));
     }
-    let remaining_ms = schedule.next_change_ms().map(|next_change_ms| next_change_ms.saturating_sub(input.wall_ms));
-    let schedule_check_ms = remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(SCHEDULE_CHECK_MS));
+    let remaining_ms = schedule.next_change().map(|next_change| next_change.ms_since(input.wall_time));
+    let schedule_check_at = remaining_ms.map(|remaining_ms| input.now + remaining_ms.min(SCHEDULE_CHECK_MS));
     match plan_stage(input) {
-        Decision::Wait { until_ms, .. } => wait(until_ms.into_iter().chain(schedule_check_ms).min(), false),
+        Decision::Wait { until, .. } => wait(until.into_iter().chain(schedule_check_at).min(), false),
         due @ Decision::Move(_) => due,
     }
 }
@@ -57,18 +58,18 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
     if record.state == RolloutState::Paused {
         return wait(None, false);
     }
-    let deadline_ms = input.since_ms.saturating_add(input.rules.confirm_timeout_ms);
-    let may_offer = record.held_until_ms.is_none();
+    let deadline = input.since + input.rules.confirm_timeout_ms;
+    let may_offer = record.held_until.is_none();
     match record.stages.last().map(|stage| stage.state) {
         // Before the next stage opens, wait for agents that were held back by a pause or the change window.
-        Some(StageState::Closed { closed_ms }) if may_offer && closed_ms < input.offering_since_ms => {
-            wait_for_gates(input, deadline_ms).unwrap_or_else(|| plan_next_stage(input))
+        Some(StageState::Closed { closed_at }) if may_offer && closed_at < input.offering_since => {
+            wait_for_gates(input, deadline).unwrap_or_else(|| plan_next_stage(input))
         }
         None | Some(StageState::Closed { .. }) if may_offer => plan_next_stage(input),
-        Some(StageState::Running) if may_offer => plan_running_stage(input, deadline_ms),
-        Some(StageState::Soaking { .. }) => match soaks_until_ms(record) {
-            Some(until_ms) if input.now_ms < until_ms => wait(Some(until_ms), false),
-            _ => wait_for_gates(input, deadline_ms).unwrap_or(step(StageMove::EndSoak)),
+        Some(StageState::Running) if may_offer => plan_running_stage(input, deadline),
+        Some(StageState::Soaking { .. }) => match soaks_until(record) {
+            Some(until) if input.now < until => wait(Some(until), false),
+            _ => wait_for_gates(input, deadline).unwrap_or(step(StageMove::EndSoak)),
         },
         _ => wait(None, false),
     }
@@ -78,7 +79,7 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
 /// change window still keeps some of its agents from receiving the version.
 fn must_reopen(input: &StagedInput<'_>) -> bool {
     let record = input.record;
-    let is_stopped = record.state == RolloutState::Paused || record.held_until_ms.is_some();
+    let is_stopped = record.state == RolloutState::Paused || record.held_until.is_some();
     let current = record.stages.last().zip(input.census.stages.last());
     is_stopped
         && current.is_some_and(|(stage, observed)| {
@@ -90,10 +91,10 @@ fn must_reopen(input: &StagedInput<'_>) -> bool {
 ///
 /// Results are missing for agents that have just been offered the version, are moving to another node, or are about
 /// to count as unhealthy or disconnected.
-fn wait_for_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
+fn wait_for_gates(input: &StagedInput<'_>, deadline: FleetTime) -> Option<Decision> {
     let mut stages = input.census.stages.iter();
-    if input.now_ms < deadline_ms && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0) {
-        return Some(wait(Some(deadline_ms), false));
+    if input.now < deadline && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0) {
+        return Some(wait(Some(deadline), false));
     }
     may_exceed_gate(input).then(|| wait(None, false))
 }
@@ -115,12 +116,12 @@ fn plan_next_stage(input: &StagedInput<'_>) -> Decision {
 }
 
 /// Waits for the results of the current stage, then plans the start of its soak time.
-fn plan_running_stage(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
+fn plan_running_stage(input: &StagedInput<'_>, deadline: FleetTime) -> Decision {
     let Some((current, earlier)) = input.census.stages.split_last() else {
         return wait(None, false);
     };
-    if current.outstanding > 0 && input.now_ms <= deadline_ms {
-        return wait(Some(deadline_ms.saturating_add(1)), false);
+    if current.outstanding > 0 && input.now <= deadline {
+        return wait(Some(deadline + 1), false);
     }
     // Earlier stages may have covered all agents, or left only disconnected ones for the last stage.
     let is_last = earlier.len() + 1 == input.plan.stages.len();

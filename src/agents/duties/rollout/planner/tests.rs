@@ -1,6 +1,7 @@
 //! Example and property tests of the rollout planner.
 
 use ampora_raft::ids::ConfigHash;
+use ampora_time::FleetTime;
 use proptest::prelude::*;
 
 use super::*;
@@ -26,7 +27,7 @@ fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
 
 /// Runs the planner. The rollout has reached the first `covered` members. Of these, the first `earlier` belong to
 /// earlier batches.
-fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) -> Decision {
+fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now: FleetTime) -> Decision {
     let members = members(statuses);
     plan(&PlannerInput {
         members: &members,
@@ -34,9 +35,9 @@ fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) ->
         has_record: false,
         candidate: &candidate(earlier * 10 + u64::from(earlier > 0), u32::try_from(covered).unwrap()),
         timeout_ms: TIMEOUT_MS,
-        since_ms: 0,
-        complete_since_ms: Some(0),
-        now_ms,
+        since: FleetTime::ZERO,
+        complete_since: Some(FleetTime::ZERO),
+        now,
     })
 }
 
@@ -58,33 +59,34 @@ fn repeated(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
 
 #[test]
 fn starts_with_ten_agents_and_doubles_when_all_confirm() {
-    assert_eq!(decide(&repeated(&[(WAITING, 400)]), 0, 0, AFTER_PAUSE), grow_to(10));
+    assert_eq!(decide(&repeated(&[(WAITING, 400)]), 0, 0, FleetTime::from_ms(AFTER_PAUSE)), grow_to(10));
     let confirmed = |n| repeated(&[(CONFIRMED, n), (WAITING, 400 - n)]);
-    assert_eq!(decide(&confirmed(10), 0, 10, AFTER_PAUSE), grow_to(20));
-    assert_eq!(decide(&confirmed(20), 10, 20, AFTER_PAUSE), grow_to(40));
-    assert_eq!(decide(&confirmed(320), 160, 320, AFTER_PAUSE), grow_to(400));
-    let all = decide(&repeated(&[(CONFIRMED, 400)]), 320, 400, AFTER_PAUSE);
+    assert_eq!(decide(&confirmed(10), 0, 10, FleetTime::from_ms(AFTER_PAUSE)), grow_to(20));
+    assert_eq!(decide(&confirmed(20), 10, 20, FleetTime::from_ms(AFTER_PAUSE)), grow_to(40));
+    assert_eq!(decide(&confirmed(320), 160, 320, FleetTime::from_ms(AFTER_PAUSE)), grow_to(400));
+    let all = decide(&repeated(&[(CONFIRMED, 400)]), 320, 400, FleetTime::from_ms(AFTER_PAUSE));
     assert_eq!(all, Decision::Move(RolloutMove::Settle));
 }
 
 #[test]
 fn waits_for_outstanding_agents_and_for_the_pause() {
     let one_waiting = repeated(&[(CONFIRMED, 9), (WAITING, 391)]);
-    let waiting = Decision::Wait { until_ms: Some(TIMEOUT_MS), is_complete: false };
-    assert_eq!(decide(&one_waiting, 0, 10, AFTER_PAUSE), waiting);
-    let during_pause = decide(&repeated(&[(CONFIRMED, 10), (WAITING, 390)]), 0, 10, AFTER_PAUSE - 1);
-    let pause = Decision::Wait { until_ms: Some(PAUSE_MS), is_complete: true };
+    let waiting = Decision::Wait { until: Some(FleetTime::from_ms(TIMEOUT_MS)), is_complete: false };
+    assert_eq!(decide(&one_waiting, 0, 10, FleetTime::from_ms(AFTER_PAUSE)), waiting);
+    let during_pause =
+        decide(&repeated(&[(CONFIRMED, 10), (WAITING, 390)]), 0, 10, FleetTime::from_ms(AFTER_PAUSE - 1));
+    let pause = Decision::Wait { until: Some(FleetTime::from_ms(PAUSE_MS)), is_complete: true };
     assert_eq!(during_pause, pause);
 }
 
 #[test]
 fn silent_agents_do_not_grow_the_batch() {
-    let silent = decide(&repeated(&[(WAITING, 400)]), 0, 10, TIMEOUT_MS);
-    assert!(matches!(silent, Decision::Wait { until_ms: None, .. }));
+    let silent = decide(&repeated(&[(WAITING, 400)]), 0, 10, FleetTime::from_ms(TIMEOUT_MS));
+    assert!(matches!(silent, Decision::Wait { until: None, .. }));
     let half_confirmed = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
-    assert_eq!(decide(&half_confirmed, 0, 10, TIMEOUT_MS), grow_to(15));
+    assert_eq!(decide(&half_confirmed, 0, 10, FleetTime::from_ms(TIMEOUT_MS)), grow_to(15));
     let died = repeated(&[(MemberStatus::Gone, 10), (WAITING, 390)]);
-    assert!(matches!(decide(&died, 0, 10, TIMEOUT_MS), Decision::Wait { .. }));
+    assert!(matches!(decide(&died, 0, 10, FleetTime::from_ms(TIMEOUT_MS)), Decision::Wait { .. }));
 }
 
 /// An agent that has not polled may have been dead for minutes. The rollout therefore does not wait for it once another
@@ -92,18 +94,18 @@ fn silent_agents_do_not_grow_the_batch() {
 #[test]
 fn agents_that_have_not_polled_are_not_awaited() {
     let one_confirmed = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
-    assert_eq!(decide(&one_confirmed, 0, 10, AFTER_PAUSE), grow_to(20));
+    assert_eq!(decide(&one_confirmed, 0, 10, FleetTime::from_ms(AFTER_PAUSE)), grow_to(20));
     let one_polled = repeated(&[(NOT_POLLED, 9), (WAITING, 1), (NOT_POLLED, 390)]);
-    assert!(matches!(decide(&one_polled, 0, 10, AFTER_PAUSE), Decision::Wait { .. }));
+    assert!(matches!(decide(&one_polled, 0, 10, FleetTime::from_ms(AFTER_PAUSE)), Decision::Wait { .. }));
     let one_failed = repeated(&[(NOT_POLLED, 9), (MemberStatus::Failed, 1), (NOT_POLLED, 390)]);
-    assert!(matches!(decide(&one_failed, 0, 10, POLL_WAIT_MS), Decision::Wait { .. }));
+    assert!(matches!(decide(&one_failed, 0, 10, FleetTime::from_ms(POLL_WAIT_MS)), Decision::Wait { .. }));
     let none_polled = repeated(&[(NOT_POLLED, 400)]);
-    let waiting = Decision::Wait { until_ms: Some(POLL_WAIT_MS), is_complete: false };
-    assert_eq!(decide(&none_polled, 0, 10, AFTER_PAUSE), waiting);
-    assert_eq!(decide(&none_polled, 0, 10, POLL_WAIT_MS), grow_to(20));
+    let waiting = Decision::Wait { until: Some(FleetTime::from_ms(POLL_WAIT_MS)), is_complete: false };
+    assert_eq!(decide(&none_polled, 0, 10, FleetTime::from_ms(AFTER_PAUSE)), waiting);
+    assert_eq!(decide(&none_polled, 0, 10, FleetTime::from_ms(POLL_WAIT_MS)), grow_to(20));
     let last_not_polled = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
-    assert!(matches!(decide(&last_not_polled, 320, 400, AFTER_PAUSE), Decision::Wait { .. }));
-    let settled = decide(&last_not_polled, 320, 400, TIMEOUT_MS);
+    assert!(matches!(decide(&last_not_polled, 320, 400, FleetTime::from_ms(AFTER_PAUSE)), Decision::Wait { .. }));
+    let settled = decide(&last_not_polled, 320, 400, FleetTime::from_ms(TIMEOUT_MS));
     assert_eq!(settled, Decision::Move(RolloutMove::Settle));
 }
 
@@ -111,18 +113,18 @@ fn agents_that_have_not_polled_are_not_awaited() {
 #[test]
 fn a_small_group_begins_with_one_agent() {
     for total in [1, 2, 6, 19] {
-        assert_eq!(decide(&repeated(&[(WAITING, total)]), 0, 0, AFTER_PAUSE), grow_to(1));
+        assert_eq!(decide(&repeated(&[(WAITING, total)]), 0, 0, FleetTime::from_ms(AFTER_PAUSE)), grow_to(1));
     }
-    assert_eq!(decide(&repeated(&[(WAITING, 20)]), 0, 0, AFTER_PAUSE), grow_to(10));
+    assert_eq!(decide(&repeated(&[(WAITING, 20)]), 0, 0, FleetTime::from_ms(AFTER_PAUSE)), grow_to(10));
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 5)]);
-    assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(6));
+    assert_eq!(decide(&confirmed, 0, 1, FleetTime::from_ms(AFTER_PAUSE)), grow_to(6));
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 18)]);
-    assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(10));
+    assert_eq!(decide(&confirmed, 0, 1, FleetTime::from_ms(AFTER_PAUSE)), grow_to(10));
     // A failure blocks the rollout until the timeout; then the next agent is offered the version.
     let one_failed = repeated(&[(MemberStatus::Failed, 1), (WAITING, 5)]);
-    assert!(matches!(decide(&one_failed, 0, 1, AFTER_PAUSE), Decision::Wait { .. }));
-    assert_eq!(decide(&one_failed, 0, 1, TIMEOUT_MS), grow_to(2));
-    let alone = decide(&[CONFIRMED], 0, 1, AFTER_PAUSE);
+    assert!(matches!(decide(&one_failed, 0, 1, FleetTime::from_ms(AFTER_PAUSE)), Decision::Wait { .. }));
+    assert_eq!(decide(&one_failed, 0, 1, FleetTime::from_ms(TIMEOUT_MS)), grow_to(2));
+    let alone = decide(&[CONFIRMED], 0, 1, FleetTime::from_ms(AFTER_PAUSE));
     assert_eq!(alone, Decision::Move(RolloutMove::Settle));
 }
 
@@ -130,24 +132,24 @@ fn a_small_group_begins_with_one_agent() {
 fn single_failure_does_not_block_after_earlier_confirmations() {
     // Nine agents of the second batch left before they received the version.
     let one_failed = repeated(&[(CONFIRMED, 10), (MemberStatus::Failed, 1), (WAITING, 389)]);
-    assert_eq!(decide(&one_failed, 10, 11, AFTER_PAUSE), grow_to(21));
+    assert_eq!(decide(&one_failed, 10, 11, FleetTime::from_ms(AFTER_PAUSE)), grow_to(21));
     let one_confirmed = repeated(&[(MemberStatus::Failed, 10), (CONFIRMED, 1), (WAITING, 389)]);
-    assert_eq!(decide(&one_confirmed, 10, 11, AFTER_PAUSE), grow_to(13));
+    assert_eq!(decide(&one_confirmed, 10, 11, FleetTime::from_ms(AFTER_PAUSE)), grow_to(13));
 }
 
 #[test]
 fn version_that_no_agent_runs_does_not_settle() {
     for status in [NOT_POLLED, MemberStatus::Gone, MemberStatus::Failed, WAITING] {
-        let decision = decide(&[status; 3], 0, 3, TIMEOUT_MS);
+        let decision = decide(&[status; 3], 0, 3, FleetTime::from_ms(TIMEOUT_MS));
         assert!(matches!(decision, Decision::Wait { .. }), "{status:?}");
     }
-    assert!(matches!(decide(&[], 0, 0, AFTER_PAUSE), Decision::Wait { .. }));
-    let mixed = decide(&[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed], 0, 3, 0);
+    assert!(matches!(decide(&[], 0, 0, FleetTime::from_ms(AFTER_PAUSE)), Decision::Wait { .. }));
+    let mixed = decide(&[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed], 0, 3, FleetTime::ZERO);
     assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
 }
 
 /// Runs the planner during the first batch, which consists of the first `covered` members.
-fn decide_first(statuses: &[MemberStatus], covered: u32, now_ms: u64) -> Decision {
+fn decide_first(statuses: &[MemberStatus], covered: u32, now: FleetTime) -> Decision {
     let mut members = members(statuses);
     for member in &mut members[..covered as usize] {
         member.placement = 0;
@@ -158,9 +160,9 @@ fn decide_first(statuses: &[MemberStatus], covered: u32, now_ms: u64) -> Decisio
         has_record: true,
         candidate: &candidate(0, covered),
         timeout_ms: TIMEOUT_MS,
-        since_ms: 0,
-        complete_since_ms: Some(0),
-        now_ms,
+        since: FleetTime::ZERO,
+        complete_since: Some(FleetTime::ZERO),
+        now,
     })
 }
 
@@ -171,18 +173,18 @@ fn first_batch(numbers: impl Iterator<Item = u128>) -> Decision {
 
 #[test]
 fn the_first_batch_is_an_explicit_list_until_an_agent_confirms() {
-    assert_eq!(decide_first(&[WAITING; 400], 0, 0), first_batch(1..=10));
-    assert_eq!(decide_first(&[WAITING; 5], 1, TIMEOUT_MS), first_batch(1..=2));
+    assert_eq!(decide_first(&[WAITING; 400], 0, FleetTime::ZERO), first_batch(1..=10));
+    assert_eq!(decide_first(&[WAITING; 5], 1, FleetTime::from_ms(TIMEOUT_MS)), first_batch(1..=2));
     let confirmed = repeated(&[(CONFIRMED, 10), (WAITING, 390)]);
-    assert_eq!(decide_first(&confirmed, 10, AFTER_PAUSE), grow_to(20));
+    assert_eq!(decide_first(&confirmed, 10, FleetTime::from_ms(AFTER_PAUSE)), grow_to(20));
 }
 
 #[test]
 fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
-    assert_eq!(decide_first(&[NOT_POLLED; 400], 10, POLL_WAIT_MS), first_batch(1..=20));
-    assert_eq!(decide_first(&[NOT_POLLED; 400], 80, POLL_WAIT_MS), wait(None, true));
+    assert_eq!(decide_first(&[NOT_POLLED; 400], 10, FleetTime::from_ms(POLL_WAIT_MS)), first_batch(1..=20));
+    assert_eq!(decide_first(&[NOT_POLLED; 400], 80, FleetTime::from_ms(POLL_WAIT_MS)), wait(None, true));
     let one_polled = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
-    assert_eq!(decide_first(&one_polled, 20, 0), first_batch([15].into_iter().chain(1..=9)));
+    assert_eq!(decide_first(&one_polled, 20, FleetTime::ZERO), first_batch([15].into_iter().chain(1..=9)));
 }
 
 fn status() -> impl Strategy<Value = MemberStatus> {
@@ -204,10 +206,10 @@ proptest! {
     fn rollout_advances_only_when_justified(
         statuses in prop::collection::vec(status(), 0..120),
         (earlier, covered) in (0..60_u64, 0..80_u64),
-        now_ms in prop_oneof![0..5_000_u64, TIMEOUT_MS..TIMEOUT_MS + 10],
+        now in prop_oneof![0..5_000_u64, TIMEOUT_MS..TIMEOUT_MS + 10].prop_map(FleetTime::from_ms),
     ) {
         let earlier = earlier.min(covered);
-        let decision = decide(&statuses, earlier, covered, now_ms);
+        let decision = decide(&statuses, earlier, covered, now);
         let reached = statuses.len().min(usize::try_from(covered).unwrap());
         let base = usize::try_from(earlier).unwrap().min(reached);
         let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
@@ -218,19 +220,19 @@ proptest! {
                 let below = members(&statuses).iter().filter(|member| member.placement < threshold).count();
                 prop_assert_eq!(below, size);
                 prop_assert!(size > reached && size <= (2 * reached).max(FIRST_BATCH + reached * usize::from(added.is_empty())));
-                prop_assert!(now_ms >= TIMEOUT_MS || !batch_has(MemberStatus::Waiting));
+                prop_assert!(now >= FleetTime::from_ms(TIMEOUT_MS) || !batch_has(MemberStatus::Waiting));
                 let none_polled = !added.is_empty() && added.iter().all(|status| *status == NOT_POLLED);
-                let is_justified = batch_has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
+                let is_justified = batch_has(MemberStatus::Confirmed) || none_polled || now >= FleetTime::from_ms(TIMEOUT_MS);
                 prop_assert!(is_justified || reached == 0, "{:?}", batch);
                 prop_assert!(batch_has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);
             }
             Decision::Move(RolloutMove::Settle) => {
                 prop_assert_eq!(reached, statuses.len());
                 prop_assert!(statuses.contains(&MemberStatus::Confirmed));
-                prop_assert!(now_ms >= TIMEOUT_MS || !batch_has(MemberStatus::Waiting));
+                prop_assert!(now >= FleetTime::from_ms(TIMEOUT_MS) || !batch_has(MemberStatus::Waiting));
             }
             Decision::Move(step @ (RolloutMove::Count { .. } | RolloutMove::Stage(_) | RolloutMove::Fail | RolloutMove::FirstBatch(_))) => prop_assert!(false, "{:?}", step),
-            Decision::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),
+            Decision::Wait { until, .. } => prop_assert!(until.is_none_or(|until| until > now)),
         }
     }
 }

@@ -3,7 +3,7 @@
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 
 use super::*;
-use crate::testing::{TestApp, WALL_MS};
+use crate::testing::{TestApp, WALL_TIME};
 
 /// An agent that exists only in history.
 const FORGOTTEN_UID: InstanceUid = InstanceUid::from_u128(77);
@@ -12,7 +12,7 @@ fn item(seq: u64, kind: EventKind) -> Item {
     Item {
         position: Position {
             // Pairs of events share a timestamp.
-            at_ms: WALL_MS + seq / 2,
+            at: WALL_TIME + seq / 2,
             stream: StreamId(9),
             seq,
         },

@@ -5,13 +5,13 @@ use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::Position;
 
 use super::*;
-use crate::testing::{TestApp, WALL_MS};
+use crate::testing::{TestApp, WALL_TIME};
 
 const UID: InstanceUid = InstanceUid::from_u128(77);
 
 fn item(seq: u64, node: u64, fence: u64, kind: EventKind, body: &Value) -> Item {
     Item {
-        position: Position { at_ms: WALL_MS + seq, stream: StreamId(node.into()), seq },
+        position: Position { at: WALL_TIME + seq, stream: StreamId(node.into()), seq },
         node: NodeId(node),
         fence: Fence(fence),
         kind,
@@ -39,7 +39,7 @@ fn app() -> TestApp {
 
 impl TestApp {
     async fn agents_at(&self, ms: u64, extra_query: &str) -> Value {
-        let at = rfc3339(WALL_MS + ms);
+        let at = rfc3339(WALL_TIME + ms);
         let path = format!("/agents?at={at}{extra_query}");
         self.get(&path).await.ok(200)
     }
@@ -53,7 +53,7 @@ async fn agent_state_is_reconstructed_from_history() {
         "instance_uid": UID, "name": "a", "agent_type": "t", "agent_version": "1", "state": "connected",
         "transport": "websocket", "owner_node": 1, "labels": {"env": "prod"}, "health": {"healthy": true},
         "config_status": null, "effective_config": null, "packages": null,
-        "last_change": rfc3339(WALL_MS + 3),
+        "last_change": rfc3339(WALL_TIME + 3),
     });
     assert_eq!(agent, expected);
 }

@@ -9,7 +9,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::settings::{Limits, Settings};
-use crate::testing::{TestApp, TestRequest, TestResponse, WALL_MS};
+use crate::testing::{TestApp, TestRequest, TestResponse, WALL_TIME};
 
 fn snapshot_request(app: &TestApp) -> TestRequest<'_> {
     let path = "/api/v1/cluster/snapshots";
@@ -52,7 +52,7 @@ async fn snapshot_excludes_later_changes() {
     assert_eq!(downloaded.header("content-type"), "application/octet-stream");
     let header = Reader::open(&*downloaded.body).unwrap().header().clone();
     assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
-    assert_eq!((header.node, header.created_ms), (NodeId(1), WALL_MS));
+    assert_eq!((header.node, header.created_at), (NodeId(1), WALL_TIME));
     let rows = backup_rows(&downloaded);
     let count = |predicate: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| predicate(key)).count();
     assert_eq!(count(|key| matches!(key, RowKey::Agent(_))), 1);
