@@ -135,7 +135,7 @@ nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),colle
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
 
-# Looks for false alarms of `ampora check collector` in the YAML files below COLLECTOR_FILES.
+# Compares `ampora check collector` with `otelcol validate` on the YAML files below COLLECTOR_FILES.
 collector-files:
 	AMPORA_COLLECTOR_FILES="$(or $(COLLECTOR_FILES),$(error set COLLECTOR_FILES to a folder))" \
 		cargo test --workspace --locked --test system -- interop::collector_files::errors --nocapture

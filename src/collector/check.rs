@@ -3,8 +3,23 @@
 //! The files are first merged as a collector merges them: in name order with the unnamed file last, each overriding the
 //! previous ones.
 //!
-//! The checks do not expand `${…}`, aliases or merge keys. These can supply components, so whatever depends on them
-//! is accepted. A finding is an error only if a collector would reject the configuration.
+//! A finding is an error only if a collector would refuse to start with the configuration. The value of a reference
+//! such as `${env:NAME}` is not known, so whatever depends on it is accepted.
+
+mod connectors;
+mod exposure;
+mod extensions;
+mod findings;
+mod merge;
+mod outline;
+mod pipelines;
+mod purpose;
+mod references;
+mod signals;
+mod structure;
+#[cfg(test)]
+mod tests;
+mod walk;
 
 use std::collections::BTreeSet;
 
@@ -12,10 +27,13 @@ use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
 pub(crate) use ampora_rest::checks::Severity;
 
+use self::findings::Findings;
+use self::outline::Outline;
+pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
 use super::components::{Component, ComponentKind};
-use super::tree::{self, SourceRange, YamlNode};
+use super::tree::{self, SourceRange, YamlNode, YamlValue};
 use super::yaml::{self, SyntaxError};
-use super::{pipelines, settings, variables};
+use super::{settings, variables};
 
 /// Maximum number of findings in a report.
 pub const FINDINGS_MAX: usize = 100;
@@ -66,6 +84,32 @@ impl Pipeline {
     }
 }
 
+/// Something that a check did not cover. Its text completes the words "not checked:".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+pub enum Unchecked {
+    /// A file could not be read, or no file is meant for a collector.
+    #[strum(to_string = "everything except the syntax")]
+    Content,
+    /// The settings of components and of the collector's own telemetry.
+    #[strum(to_string = "the settings of components and of service::telemetry")]
+    Settings,
+    /// The signals of the components that the check does not know.
+    #[strum(to_string = "which signals the less common components support")]
+    Signals,
+    /// The components were not compared with those of any agent.
+    #[strum(to_string = "whether the agents have these components")]
+    Components,
+    /// The components were compared with those of the agents that report theirs.
+    #[strum(to_string = "whether agents that do not report their components have these")]
+    UnreportedComponents,
+    /// The files contain references such as `${env:NAME}`.
+    #[strum(to_string = "the values of variables and other references")]
+    References,
+    /// The files that a supervisor merges into the configuration.
+    #[strum(to_string = "local files that a supervisor adds")]
+    LocalFiles,
+}
+
 /// The structure of a configuration and the issues found in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckReport {
@@ -79,49 +123,111 @@ pub struct CheckReport {
     pub extensions: Vec<String>,
     /// The component types that the configuration requires.
     pub required_components: Vec<Component>,
+    /// The limits of this check.
+    pub unchecked: BTreeSet<Unchecked>,
 }
 
 /// Checks a configuration. `is_secret` decides from a setting's name and value whether the value is a secret.
 #[must_use]
 pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> CheckReport {
+    let mut findings = Findings::default();
+    let mut report = CheckReport::default();
+    match read_merged(files, &mut findings) {
+        Some(root) => {
+            report = check_merged(&root, &mut findings);
+            settings::check(&root, is_secret, &mut report.findings);
+        }
+        None => report.unchecked = [Unchecked::Content].into(),
+    }
+    report.findings.extend(findings.into_vec());
+    let order = |finding: &Finding| {
+        let SourceRange { file, line, column, .. } = finding.location;
+        (finding.severity.clone(), file, line, column, finding.message.clone())
+    };
+    report.findings.sort_by_cached_key(order);
+    // A value that several aliases repeat is reported once.
+    report.findings.dedup_by_key(|finding| order(finding));
+    report.findings.truncate(FINDINGS_MAX);
+    report
+}
+
+/// Merges the files that are meant for a collector. Returns `None` if a file cannot be read, or if the files have
+/// content but none is meant for a collector.
+fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<YamlNode> {
     let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
     sorted_files.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
-    let mut report = CheckReport::default();
     let mut merged: Option<YamlNode> = None;
-    let mut are_all_files_parsed = true;
+    let (mut has_unread_file, mut has_foreign_file) = (false, false);
     for (file_index, file) in sorted_files {
-        let text = match yaml::read(file.body) {
-            Ok(summary) => {
-                if summary.has_more_documents {
-                    report.findings.push(ignored_document_finding(file_index));
-                }
-                std::str::from_utf8(file.body).ok()
-            }
-            Err(error) => {
-                report.findings.push(invalid_yaml_finding(file_index, error));
-                None
-            }
-        };
-        match (text.and_then(|text| tree::read(text, file_index)), &mut merged) {
-            (Some(root), Some(merged)) => merged.merge(root),
+        match (read_file(file.body, file_index, findings), &mut merged) {
+            (None, _) => has_unread_file = true,
+            (Some(root), _) if root.entries().is_empty() => {}
+            (Some(root), _) if !purpose::check(&root, findings) => has_foreign_file = true,
+            (Some(root), Some(merged)) => merge::merge(merged, root),
             (Some(root), None) => merged = Some(root),
-            // An empty file adds nothing.
-            (None, _) if text.is_some_and(|text| text.trim().is_empty()) => {}
-            (None, _) => are_all_files_parsed = false,
         }
     }
-    if let Some(root) = merged.filter(|_| are_all_files_parsed) {
-        pipelines::check(&root, &mut report);
-        settings::check(&root, is_secret, &mut report.findings);
-        report.required_components = required_components(&root);
+    merged.or_else(|| (!has_foreign_file).then(empty_root)).filter(|_| !has_unread_file)
+}
+
+/// Parses a file, and reports problems of its syntax.
+fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNode> {
+    let summary = match yaml::read(body) {
+        Ok(summary) => summary,
+        Err(SyntaxError { line, column, message }) => {
+            findings.error("invalid_yaml", SourceRange::point(file, line, column), &[], message);
+            return None;
+        }
+    };
+    let text = yaml::decode_text(body).ok()?;
+    if let Some(line) = ignored_line(&text).filter(|_| summary.has_more_documents) {
+        let message = "collectors read the first document only and ignore the rest";
+        findings.warning("ignored_document", SourceRange::point(file, line, 1), &[], message);
     }
-    let findings = &mut report.findings;
-    findings.sort_by_key(|finding| {
-        let SourceRange { file, line, column, .. } = finding.location;
-        (finding.severity.clone(), file, line, column)
+    let root = tree::read(&text, file);
+    // A file with only comments has no document.
+    root.map(merge::expand_paths).or_else(|| (!summary.has_content).then(empty_root))
+}
+
+/// Returns the number of the line on which the content after the first document begins, or 1 if no marker precedes
+/// it. Returns `None` if only markers and comments follow the first document.
+fn ignored_line(text: &str) -> Option<usize> {
+    let lines = (1..).zip(text.lines().map(|line| line.split('#').next().unwrap_or(line).trim_end()));
+    let is_marker = |(_, line): &(usize, &str)| line.starts_with("---") || *line == "...";
+    let is_content = |(_, line): &(usize, &str)| !["", "---", "..."].contains(line) && !line.starts_with('%');
+    let mut rest = lines.skip_while(|line| !is_content(line)).skip(1).skip_while(|line| !is_marker(line)).peekable();
+    if rest.peek().is_none() { Some(1) } else { rest.find(is_content).map(|(number, _)| number) }
+}
+
+fn empty_root() -> YamlNode {
+    YamlNode { value: YamlValue::Map(Vec::new()), location: SourceRange::point(0, 1, 1), is_plain: false }
+}
+
+/// Applies the rules to the merged files, and describes their structure.
+fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
+    let outline = Outline::of(root);
+    let mut unchecked = BTreeSet::from([Unchecked::Settings, Unchecked::Components, Unchecked::LocalFiles]);
+    structure::check(root, findings);
+    references::check(root, findings, &mut unchecked);
+    pipelines::check(root, &outline, findings);
+    connectors::check(&outline, findings);
+    signals::check(&outline, findings, &mut unchecked);
+    extensions::check(&outline, findings);
+    exposure::check(&outline, findings);
+    let pipelines = outline.pipelines.iter().map(|pipeline| Pipeline {
+        name: pipeline.id.text.clone(),
+        receivers: pipeline.receivers.to_strings(),
+        processors: pipeline.processors.to_strings(),
+        exporters: pipeline.exporters.to_strings(),
     });
-    findings.truncate(FINDINGS_MAX);
-    report
+    CheckReport {
+        findings: Vec::new(),
+        pipelines: pipelines.collect(),
+        connectors: outline.defined(ComponentKind::Connector).to_strings(),
+        extensions: outline.enabled_extensions.to_strings(),
+        required_components: required_components(&outline),
+        unchecked,
+    }
 }
 
 /// Finds references to variables that the group does not define.
@@ -147,91 +253,14 @@ pub fn undefined_variables<'a>(
     })
 }
 
-fn invalid_yaml_finding(file: usize, error: SyntaxError) -> Finding {
-    let SyntaxError { line, column, message } = error;
-    Finding {
-        severity: Severity::Error,
-        rule: "invalid_yaml",
-        message,
-        location: SourceRange { file, line, column, end_line: line, end_column: column },
-        path: String::new(),
-    }
-}
-
-fn ignored_document_finding(file: usize) -> Finding {
-    Finding {
-        severity: Severity::Warning,
-        rule: "ignored_document",
-        message: "collectors read the first document only and ignore the rest".to_owned(),
-        location: SourceRange { file, line: 1, column: 1, end_line: 1, end_column: 1 },
-        path: String::new(),
-    }
-}
-
 /// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the
 /// component.
-fn required_components(root: &YamlNode) -> Vec<Component> {
+fn required_components(outline: &Outline<'_>) -> Vec<Component> {
     let mut components = Vec::new();
     for kind in ComponentKind::ALL {
         let mut seen = BTreeSet::new();
-        let section = root.get(kind.section());
-        for (name, _) in section.map(YamlNode::entries).unwrap_or_default() {
-            let component = name.text().and_then(|id| Component::from_id(kind, id));
-            if let Some(component) = component.filter(|component| seen.insert(component.name.clone())) {
-                components.push(component);
-            }
-        }
+        let types = outline.defined(kind).ids.iter().filter_map(|id| Component::from_id(kind, &id.text));
+        components.extend(types.filter(|component| seen.insert(component.name.clone())));
     }
     components
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check_files(files: &[(&str, &str)]) -> CheckReport {
-        let files: Vec<_> = files.iter().map(|(name, text)| SourceFile { name, body: text.as_bytes() }).collect();
-        check(&files, |_, _| false)
-    }
-
-    const PIPELINES: &str = "\
-service:
-  pipelines:
-    logs/a: {receivers: [otlp], exporters: [debug]}
-";
-
-    #[test]
-    fn files_are_merged_by_name_and_the_one_without_a_name_comes_last() {
-        let parts = "receivers: {otlp: }\nexporters: {debug: , file: }\n";
-        let last = "exporters: {file: {path: x}}\nservice: {extensions: [a]}\nextensions: {a: , b: }\n";
-        let report = check_files(&[
-            ("", last),
-            ("b.yaml", PIPELINES),
-            ("a.yaml", parts),
-            ("c.yaml", "service: {extensions: [b]}"),
-        ]);
-        assert_eq!(report.extensions, ["b", "a"]);
-        assert_eq!(report.pipelines[0].signal(), "logs");
-        let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
-        assert_eq!(rules, ["unused_component"], "{:?}", report.findings);
-        assert_eq!(report.findings[0].location.file, 2);
-    }
-
-    #[test]
-    fn an_invalid_file_is_an_error_and_other_checks_are_skipped() {
-        let report = check_files(&[("a", PIPELINES), ("b", "receivers: [\n")]);
-        let [finding] = &report.findings[..] else {
-            panic!("{report:?}");
-        };
-        assert_eq!((&finding.severity, finding.rule, finding.location.file), (&Severity::Error, "invalid_yaml", 1));
-        assert!(report.pipelines.is_empty());
-    }
-
-    #[test]
-    fn each_defined_component_type_is_listed_once() {
-        let text = "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
-        let components = check_files(&[("", text)]).required_components;
-        let names: Vec<_> = components.iter().map(|component| (component.kind.name(), &*component.name)).collect();
-        assert_eq!(names, [("receiver".into(), "otlp"), ("connector".into(), "forward")]);
-    }
 }

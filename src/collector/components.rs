@@ -3,6 +3,24 @@
 use ampora_rest::checks;
 use serde_json::Value;
 
+/// Common types that have always had an underscore, so that no collector knows them without it.
+const NEVER_RENAMED: [&str; 14] = [
+    "docker_observer",
+    "docker_stats",
+    "file_storage",
+    "headers_setter",
+    "health_check",
+    "host_observer",
+    "k8s_cluster",
+    "k8s_events",
+    "k8s_observer",
+    "memory_limiter",
+    "probabilistic_sampler",
+    "receiver_creator",
+    "splunk_hec",
+    "tail_sampling",
+];
+
 /// The role of a component in a collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -20,13 +38,18 @@ pub enum ComponentKind {
 }
 
 impl ComponentKind {
-    /// All kinds.
+    /// All kinds, in the order of their declaration.
     pub const ALL: [Self; 5] = [Self::Receiver, Self::Processor, Self::Exporter, Self::Connector, Self::Extension];
 
     /// Returns the singular name of the kind.
     #[must_use]
     pub fn name(self) -> checks::ComponentKind {
         <&str>::from(self).into()
+    }
+
+    /// Returns whether a component of this kind can stand in a list of the kind `role`.
+    pub(crate) fn can_act_as(self, role: Self) -> bool {
+        self == role || (self == Self::Connector && matches!(role, Self::Receiver | Self::Exporter))
     }
 
     /// Returns the name of the kind's section in configurations and component reports.
@@ -70,15 +93,25 @@ impl Component {
         let Some(types) = section.as_object().filter(|types| !types.is_empty()) else {
             return false;
         };
-        let name = normalize_type(&self.name);
-        !types.keys().any(|key| normalize_type(key) == name)
+        !types.keys().any(|reported| *reported == self.name || self.is_former_name_of(reported))
+    }
+
+    /// Returns whether this type was renamed to `reported`.
+    ///
+    /// Newer collectors name components in snake case. They accept the former names too, but report only the new ones.
+    /// Older collectors do not know the new names.
+    fn is_former_name_of(&self, reported: &str) -> bool {
+        if reported == "otlp_grpc" {
+            return self.kind == ComponentKind::Exporter && self.name == "otlp";
+        }
+        let has_gained_underscores =
+            reported.len() > self.name.len() && reported.replace('_', "") == self.name.replace('_', "");
+        has_gained_underscores && !NEVER_RENAMED.contains(&reported)
     }
 }
 
-/// Normalizes a type name for comparison.
-///
-/// Newer collectors name components in snake case. They accept the old names as aliases, but report only the new ones:
-/// `otlphttp` is reported as `otlp_http`, and the exporter `otlp` as `otlp_grpc`.
+/// Returns the key of a type in a table that holds for both its former and its new name, such as `otlphttp` and
+/// `otlp_http`.
 pub(super) fn normalize_type(name: &str) -> String {
     let compact = name.replace('_', "").to_ascii_lowercase();
     if compact == "otlpgrpc" {
@@ -110,5 +143,31 @@ mod tests {
         assert!(!is_missing(ComponentKind::Receiver, "otlp"), "the section is empty");
         assert!(!is_missing(ComponentKind::Processor, "batch"), "the section is absent");
         assert_eq!(Component::from_id(ComponentKind::Receiver, "${env:X}"), None);
+    }
+
+    #[test]
+    fn a_former_name_matches_the_new_one_but_not_the_reverse() {
+        let is_missing = |kind: ComponentKind, used: &str, reported: &str| {
+            let reported = json!({kind.section(): {"components": {reported: {}}}});
+            Component { kind, name: used.to_owned() }.is_missing(&reported)
+        };
+        for (kind, former, new) in [
+            (ComponentKind::Exporter, "otlp", "otlp_grpc"),
+            (ComponentKind::Exporter, "otlphttp", "otlp_http"),
+            (ComponentKind::Receiver, "filelog", "file_log"),
+            (ComponentKind::Receiver, "hostmetrics", "host_metrics"),
+        ] {
+            assert!(!is_missing(kind, former, new), "{former}");
+            assert!(is_missing(kind, new, former), "{new}");
+        }
+        for (kind, used, reported) in [
+            (ComponentKind::Receiver, "otlp_grpc", "otlp"),
+            (ComponentKind::Receiver, "otlp", "otlp_grpc"),
+            (ComponentKind::Receiver, "OTLP", "otlp"),
+            (ComponentKind::Exporter, "otlpgrpc", "otlp_grpc"),
+            (ComponentKind::Processor, "memorylimiter", "memory_limiter"),
+        ] {
+            assert!(is_missing(kind, used, reported), "{used}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use ampora_rest::checks::{CheckedConfiguration, Finding, Pipeline};
 use ampora_view::redact;
 use serde_json::Value;
 
-use crate::check::{self, SourceFile};
+use crate::check::{self, SourceFile, Unchecked};
 use crate::components::Component;
 use crate::yaml::{self, SyntaxError};
 
@@ -52,17 +52,23 @@ pub struct UnreadableFile {
 
 /// Checks the YAML files of a version, merged as a collector would receive them.
 pub fn check_files(files: &Files) -> CheckedFiles {
-    let sources = files.iter().map(|file| SourceFile {
-        name: &file.name,
-        body: match FileFormat::of(&file.content_type) {
-            FileFormat::Yaml => &file.body,
-            // A supervisor merges every file, whatever its content type.
-            _ if yaml::read(&file.body).is_ok() => &file.body,
-            FileFormat::Json | FileFormat::Other => &[],
-        },
-    });
-    let sources: Vec<_> = sources.collect();
-    let found = check::check(&sources, redact::is_secret);
+    let is_yaml = |file: &File| FileFormat::of(&file.content_type) == FileFormat::Yaml;
+    // A supervisor merges every file, whatever its content type.
+    let is_merged: Vec<_> = files.iter().map(|file| is_yaml(file) || yaml::read(&file.body).is_ok()).collect();
+    let sources = files.iter().zip(&is_merged);
+    let sources = sources
+        .map(|(file, &is_merged)| SourceFile { name: &file.name, body: if is_merged { &file.body } else { &[] } });
+    let mut found = check::check(&sources.collect::<Vec<_>>(), redact::is_secret);
+    if found.required_components.is_empty() && found.pipelines.is_empty() && !files.iter().any(is_yaml) {
+        // The content types already say that the files are meant for another kind of agent.
+        found.findings.retain(|finding| ![check::FOREIGN_FILE, "no_pipelines"].contains(&finding.rule));
+        found.unchecked = [Unchecked::Content].into();
+    } else {
+        let skipped = is_merged.iter().enumerate().filter(|(_, is_merged)| !**is_merged);
+        found.findings.extend(skipped.map(|(index, _)| check::foreign_file(index)));
+        found.findings.sort_by_key(|finding| finding.severity.clone());
+        found.findings.truncate(check::FINDINGS_MAX);
+    }
     let pipelines = found.pipelines.into_iter().map(|pipeline| Pipeline {
         signal: pipeline.signal().to_owned(),
         exporters: pipeline.exporters,
@@ -74,6 +80,7 @@ pub fn check_files(files: &Files) -> CheckedFiles {
         connectors: found.connectors,
         extensions: found.extensions,
         findings: found.findings.into_iter().map(|finding| describe_finding(files, finding)).collect(),
+        not_checked: found.unchecked.iter().map(Unchecked::to_string).collect(),
         pipelines: pipelines.collect(),
         ..CheckedConfiguration::default()
     };
@@ -133,4 +140,29 @@ fn json_error(error: &serde_json::Error) -> SyntaxError {
     // The message from `serde_json` ends with the position, which is reported separately.
     let suffix = format!(" at line {line} column {column}");
     SyntaxError { line, column, message: error.to_string().replacen(&suffix, "", 1) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rules(files: &[(&str, &'static str)]) -> Vec<String> {
+        let files = files.iter().map(|&(name, body)| File {
+            name: name.to_owned(),
+            content_type: crate::content_type(name, true).to_owned(),
+            body: body.into(),
+        });
+        let report = check_files(&Files::new(files.collect()).unwrap()).report;
+        report.findings.into_iter().map(|finding| format!("{} {}", finding.rule, finding.file)).collect()
+    }
+
+    #[test]
+    fn a_file_of_another_format_is_reported_only_beside_files_for_a_collector() {
+        let collector =
+            "{receivers: {a: }, exporters: {b: }, service: {pipelines: {logs: {receivers: [a], exporters: [b]}}}}";
+        for other in [("config.alloy", "logging { level = \"info\" }"), ("sdk.json", r#"{"sampling_rate": 1}"#)] {
+            assert!(rules(&[other]).is_empty(), "{other:?}");
+            assert_eq!(rules(&[("a.yaml", collector), other]), [format!("foreign_file {}", other.0)]);
+        }
+    }
 }

@@ -4,7 +4,6 @@ pub mod adopt;
 pub mod check;
 pub mod components;
 pub mod files;
-mod pipelines;
 mod settings;
 mod tree;
 pub mod variables;

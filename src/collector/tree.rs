@@ -1,11 +1,18 @@
 //! A YAML tree with source positions, so that a check can report the line and column of a problem.
 //!
-//! The caller must first check with `yaml::read` that collectors can read the input. If this parser rejects the input
-//! anyway, `read` returns `None`.
+//! The caller must first check with `yaml::read` that collectors can read the input. Aliases and merge keys are
+//! expanded, and their values keep the position of the anchor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span};
+
+use crate::yaml;
+
+/// The memory in bytes that the copies for anchors and aliases may take in any file.
+const COPIED_BYTES_BASE: usize = 256 * 1024;
+/// The further memory in bytes that these copies may take for each byte of a file.
+const COPIED_BYTES_PER_BYTE: usize = 32;
 
 /// A value and its source position.
 #[derive(Clone, Debug)]
@@ -31,6 +38,13 @@ pub struct SourceRange {
     pub end_column: usize,
 }
 
+impl SourceRange {
+    /// Returns an empty range.
+    pub(crate) fn point(file: usize, line: usize, column: usize) -> Self {
+        Self { file, line, column, end_line: line, end_column: column }
+    }
+}
+
 /// A YAML value.
 #[derive(Clone, Debug)]
 pub(super) enum YamlValue {
@@ -38,77 +52,98 @@ pub(super) enum YamlValue {
     Text(String),
     List(Vec<YamlNode>),
     Map(Vec<(YamlNode, YamlNode)>),
-    /// An alias such as `*name`. Its target is not looked up.
-    Alias,
 }
 
 /// Parses the first document of a text. `file` is the index to record in positions.
+///
+/// Returns `None` if this parser rejects the text, or if aliases make it too large.
 pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
-    let mut events = Parser::new_from_str(text).map_while(Result::ok);
-    loop {
-        match events.next()? {
-            (Event::StreamStart | Event::DocumentStart(..), _) => {}
-            (event, span) => return parse_node((event, span), file, &mut events),
+    let text = yaml::translate(text);
+    let mut reader = TreeReader {
+        events: Parser::new_from_str(&text).map_while(Result::ok),
+        file,
+        anchors: BTreeMap::new(),
+        copy_budget: COPIED_BYTES_BASE + COPIED_BYTES_PER_BYTE * text.len(),
+    };
+    let first = reader.events.find(|(event, _)| !matches!(event, Event::StreamStart | Event::DocumentStart(..)))?;
+    reader.read_node(first)
+}
+
+/// Builds nodes from the events of a parser.
+struct TreeReader<I> {
+    events: I,
+    file: usize,
+    /// The values of the anchors, by the number that the parser gave them.
+    anchors: BTreeMap<usize, YamlNode>,
+    /// The bytes that further copies of anchored values may take.
+    copy_budget: usize,
+}
+
+impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
+    /// Reads the value that starts with `event`. The recursion is bounded, because `yaml::read` has checked the nesting
+    /// depth, also with aliases expanded.
+    fn read_node(&mut self, (event, span): (Event<'a>, Span)) -> Option<YamlNode> {
+        let anchor = event.anchor_id();
+        let has_other_type = event.tag().is_some_and(|tag| !tag.is_yaml_core_schema_tag("null"));
+        let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, ..)) && !has_other_type;
+        let (value, end) = if let Some(target) = event.alias_id() {
+            return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);
+        } else if let Some((text, style)) = event.scalar() {
+            (YamlValue::Text(yaml::restore(text, style == ScalarStyle::DoubleQuoted)), span.end)
+        } else if event.is_node() {
+            let (children, last) = self.read_children()?;
+            let is_map = matches!(event, Event::MappingStart(..));
+            (if is_map { YamlValue::Map(map_entries(children)) } else { YamlValue::List(children) }, last.end)
+        } else {
+            return None;
+        };
+        let location = SourceRange {
+            file: self.file,
+            line: span.start.line(),
+            column: span.start.col() + 1,
+            end_line: end.line(),
+            end_column: end.col() + 1,
+        };
+        let node = YamlNode { value, location, is_plain };
+        if let Some(anchor) = anchor {
+            self.anchors.insert(anchor, copy_within(&node, &mut self.copy_budget)?);
+        }
+        Some(node)
+    }
+
+    /// Reads the nodes up to the end of a list or map. Also returns the position of that end.
+    fn read_children(&mut self) -> Option<(Vec<YamlNode>, Span)> {
+        let mut children = Vec::new();
+        loop {
+            match self.events.next()? {
+                (Event::SequenceEnd | Event::MappingEnd, span) => return Some((children, span)),
+                next => children.push(self.read_node(next)?),
+            }
         }
     }
 }
 
-/// Parses a value, or returns `None` if `event` does not start one. The recursion is bounded, because `yaml::read` has
-/// checked the nesting depth.
-fn parse_node<'a>(
-    (event, span): (Event<'a>, Span),
-    file: usize,
-    events: &mut impl Iterator<Item = (Event<'a>, Span)>,
-) -> Option<YamlNode> {
-    let mut end = span.end;
-    let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, _, None));
-    let value = match event {
-        Event::Scalar(text, ..) => YamlValue::Text(text.into_owned()),
-        Event::Alias(_) => YamlValue::Alias,
-        Event::SequenceStart(..) => {
-            let mut items = Vec::new();
-            loop {
-                match events.next()? {
-                    (Event::SequenceEnd, span) => {
-                        end = span.end;
-                        break YamlValue::List(items);
-                    }
-                    next => items.push(parse_node(next, file, events)?),
-                }
+/// Copies a node and charges its size to `budget`. Returns `None` if the budget is too small.
+fn copy_within(node: &YamlNode, budget: &mut usize) -> Option<YamlNode> {
+    *budget = budget.checked_sub(node.size())?;
+    Some(node.clone())
+}
+
+/// Pairs keys and values, and replaces the merge key `<<` with the entries that it adds.
+fn map_entries(children: Vec<YamlNode>) -> Vec<(YamlNode, YamlNode)> {
+    let mut children = children.into_iter();
+    let pairs = std::iter::from_fn(|| children.next().zip(children.next()));
+    let (merges, mut entries): (Vec<_>, Vec<_>) = pairs.partition(|(key, _)| key.is_plain && key.text() == Some("<<"));
+    for (_, merged) in merges {
+        let mut keys: BTreeSet<_> = entries.iter().map(|(key, _)| key.text().map(str::to_owned)).collect();
+        let sources = if let YamlValue::List(sources) = merged.value { sources } else { vec![merged] };
+        for source in sources {
+            if let YamlValue::Map(added) = source.value {
+                entries.extend(added.into_iter().filter(|(key, _)| keys.insert(key.text().map(str::to_owned))));
             }
         }
-        Event::MappingStart(..) => {
-            let mut entries = Vec::new();
-            loop {
-                let key = match events.next()? {
-                    (Event::MappingEnd, span) => {
-                        end = span.end;
-                        break YamlValue::Map(entries);
-                    }
-                    next => parse_node(next, file, events)?,
-                };
-                let next = events.next()?;
-                entries.push((key, parse_node(next, file, events)?));
-            }
-        }
-        Event::SequenceEnd
-        | Event::MappingEnd
-        | Event::StreamStart
-        | Event::StreamEnd
-        | Event::DocumentStart(..)
-        | Event::DocumentEnd
-        | Event::Anchor(..)
-        | Event::UnresolvedAlias(_)
-        | _ => return None,
-    };
-    let location = SourceRange {
-        file,
-        line: span.start.line(),
-        column: span.start.col() + 1,
-        end_line: end.line(),
-        end_column: end.col() + 1,
-    };
-    Some(YamlNode { value, location, is_plain })
+    }
+    entries
 }
 
 impl YamlNode {
@@ -116,13 +151,13 @@ impl YamlNode {
     pub(super) fn text(&self) -> Option<&str> {
         match &self.value {
             YamlValue::Text(text) => Some(text),
-            YamlValue::List(_) | YamlValue::Map(_) | YamlValue::Alias => None,
+            YamlValue::List(_) | YamlValue::Map(_) => None,
         }
     }
 
     /// Returns whether the value is null.
     pub(super) fn is_null(&self) -> bool {
-        matches!(self.text(), Some("" | "~" | "null"))
+        self.is_plain && matches!(self.text(), Some("" | "~" | "null" | "Null" | "NULL"))
     }
 
     /// Returns the value of a key in a map.
@@ -135,44 +170,56 @@ impl YamlNode {
     pub(super) fn entries(&self) -> &[(YamlNode, YamlNode)] {
         match &self.value {
             YamlValue::Map(entries) => entries,
-            YamlValue::Text(_) | YamlValue::List(_) | YamlValue::Alias => &[],
+            YamlValue::Text(_) | YamlValue::List(_) => &[],
         }
     }
 
-    /// Merges another file into this one. Maps are merged and other values are replaced.
-    ///
-    /// The exception is `service::extensions`, whose lists are concatenated, because supervisors do the same.
-    pub(super) fn merge(&mut self, other: YamlNode) {
-        self.merge_at(other, &mut Vec::new());
+    /// Returns the items of a list, or an empty slice for other values.
+    pub(super) fn items(&self) -> &[YamlNode] {
+        match &self.value {
+            YamlValue::List(items) => items,
+            YamlValue::Text(_) | YamlValue::Map(_) => &[],
+        }
     }
 
-    fn merge_at(&mut self, other: YamlNode, path: &mut Vec<String>) {
-        let is_extensions = path.iter().eq(["service", "extensions"]);
-        match (&mut self.value, other.value) {
-            (YamlValue::Map(entries), YamlValue::Map(others)) => {
-                let keys =
-                    entries.iter().enumerate().filter_map(|(index, (key, _))| Some((key.text()?.to_owned(), index)));
-                let positions: BTreeMap<_, _> = keys.collect();
-                for (key, value) in others {
-                    let text = key.text().map(str::to_owned);
-                    let existing = text.as_ref().and_then(|text| entries.get_mut(*positions.get(text)?));
-                    match (existing, text) {
-                        (Some((_, existing)), Some(text)) => {
-                            path.push(text);
-                            existing.merge_at(value, path);
-                            path.pop();
-                        }
-                        _ => entries.push((key, value)),
-                    }
-                }
-            }
-            (YamlValue::List(items), YamlValue::List(others)) if is_extensions => items.extend(others),
-            // The entries behind an alias are unknown, so the merged value is unknown too and stays an alias.
-            (YamlValue::Alias, YamlValue::Map(_)) => {}
-            (_, value) => {
-                self.value = value;
-                self.location = other.location;
-            }
-        }
+    /// Returns the value at a path of map keys.
+    pub(super) fn at(&self, path: &[&str]) -> Option<&YamlNode> {
+        path.iter().try_fold(self, |node, key| node.get(key))
+    }
+
+    /// Returns the memory in bytes that the node and its content take.
+    fn size(&self) -> usize {
+        let content = match &self.value {
+            YamlValue::Text(text) => text.len(),
+            YamlValue::List(items) => items.iter().map(YamlNode::size).sum(),
+            YamlValue::Map(entries) => entries.iter().map(|(key, value)| key.size() + value.size()).sum(),
+        };
+        size_of::<YamlNode>() + content
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_keys_override_merged_ones_and_earlier_merges_override_later_ones() {
+        let root = read("a: &a {x: a, y: a}\nb: &b {y: b, z: b}\nc: {<<: [*a, *b], x: c}\n", 0).unwrap();
+        let values = ["x", "y", "z"].map(|key| root.at(&["c", key]).and_then(YamlNode::text));
+        assert_eq!(values, [Some("c"), Some("a"), Some("b")]);
+    }
+
+    #[test]
+    fn scalars_have_the_values_that_a_collector_reads() {
+        let root = read(r#"["it\'s", 'C:\', a\/b, "c\\/d", e:]"#, 0).unwrap();
+        let values: Vec<_> = root.items().iter().filter_map(YamlNode::text).collect();
+        assert_eq!(values, ["it's", r"C:\", r"a\/b", r"c\/d", "e:"]);
+    }
+
+    #[test]
+    fn aliases_cannot_multiply_a_long_text() {
+        let with_aliases = |count| format!("a: &a {}\nb: [{}]\n", "x".repeat(10_000), "*a,".repeat(count));
+        assert!(read(&with_aliases(10), 0).is_some());
+        assert!(read(&with_aliases(1000), 0).is_none());
     }
 }

@@ -59,6 +59,9 @@ pub struct CheckedConfiguration {
     pub findings: Vec<Finding>,
     /// The component types that the selected agents lack.
     pub missing_components: Vec<MissingComponent>,
+    /// The limits of this check, each as a phrase such as `whether the agents have these components`. A configuration
+    /// without findings can still fail for these reasons.
+    pub not_checked: Vec<String>,
     pub pipelines: Vec<Pipeline>,
 }
 
@@ -109,7 +112,8 @@ pub struct MissingComponent {
 }
 
 named_enum! {
-    /// `error` if collectors reject the configuration, `warning` for a probable mistake or a risk.
+    /// `error` if collectors reject the configuration, `warning` for a probable mistake or a risk, `info` for a fact
+    /// that is often intended.
     Severity {
         Error = "error",
         Warning = "warning",

@@ -1,5 +1,7 @@
 //! Reproduces common operator mistakes with real supervisors. The reported error must point to the cause.
 
+mod structure;
+
 use ampora_test_kit::{TIMEOUT, eventually};
 
 use super::clients::{Settings, Supervisor, Transport};

@@ -110,6 +110,22 @@ fn the_yaml_check_agrees_with_the_parser_of_collectors() {
     assert!(differences.is_empty(), "{} of {count} differ:\n{}", differences.len(), examples.join("\n"));
 }
 
+#[test]
+fn the_yaml_check_knows_the_same_escapes_as_the_parser_of_collectors() {
+    let single = ('\t'..='\u{a0}').chain(['\u{2028}', '\u{2029}', '\u{feff}']).map(String::from);
+    let codes =
+        ["x41", "x4", "xff", "u00e4", "u00e", "ud800", "ud83d\\ude00", "U0001f600", "U00110000", "\\/", "\\'", "\\\\/"];
+    let escapes = single.chain(codes.map(String::from));
+    let quoted = |escape| ["\"", "'", ""].map(|quote| format!("a: {quote}b\\{escape} c{quote}\n").into_bytes());
+    let files: Vec<_> = escapes.flat_map(quoted).collect();
+    let verdicts = collector_verdicts(&files);
+    assert_eq!(verdicts.len(), files.len());
+    for (file, verdict) in files.iter().zip(verdicts) {
+        let ours = yaml::read(file);
+        assert_eq!(ours.is_err(), verdict.starts_with("refused"), "{}: {verdict}, {ours:?}", file.escape_ascii());
+    }
+}
+
 /// Returns whether the parsers may disagree on a file, because it uses YAML features that real collector configurations
 /// do not use.
 fn is_tolerated(file: &[u8], ours: Option<&YamlSummary>) -> bool {

@@ -153,9 +153,14 @@ fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
         ));
     }
     text.extend(report.pipelines.iter().map(pipeline_text));
-    if text.is_empty() {
-        return "no problems found\n".to_owned();
+    if !report.pipelines.is_empty() {
+        text.push('\n');
     }
+    if report.missing_components.is_empty() && report.findings.iter().all(|finding| finding.severity == Severity::Info)
+    {
+        text.push_str("no problems found\n");
+    }
+    text.extend(report.not_checked.iter().map(|limit| format!("not checked: {}\n", escape(limit))));
     text
 }
 
@@ -235,9 +240,15 @@ error: pipeline logs names the exporter \"dbug\", which is not defined
 logs
 ├─ receivers: otlp
 └─ exporters: debug, dbug
+
+not checked: the settings of components and of service::telemetry
+not checked: which signals the less common components support
+not checked: whether the agents have these components
+not checked: local files that a supervisor adds
 "
         );
-        assert_eq!(output_for("a: 1\n"), "no problems found\n");
+        let mended = output_for(&source.replace(", dbug", ""));
+        assert!(mended.contains("debug\n\nno problems found\nnot checked: the settings of components"), "{mended}");
     }
 
     #[test]

@@ -241,14 +241,14 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
         Some(earlier) => format!("{version} created, hash {hash}: the same bytes as {}", version_name(name, earlier)),
         None => format!("{version} created, hash {hash}"),
     };
-    let warnings: String = created.findings.iter().map(|finding| warning_text(finding) + "\n").collect();
-    format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
+    let findings: String = created.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
+    format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}")
 }
 
 /// Formats a finding as a warning with its location.
-fn warning_text(Finding { file, line, column, message, .. }: &Finding) -> String {
+fn finding_text(Finding { severity, file, line, column, message, .. }: &Finding) -> String {
     let file = unless_empty(file).map_or_else(String::new, |file| format!("{file}, "));
-    format!("warning: {file}line {line}, column {column}: {}", cell(message))
+    format!("{}: {file}line {line}, column {column}: {}", cell(severity), cell(message))
 }
 
 fn details_text(shown: &VersionWithFiles, options: &RenderOptions) -> String {

@@ -27,8 +27,7 @@ pub(super) enum SettingValue {
 }
 
 impl SettingValue {
-    /// Parses YAML that is known to be valid for a collector. Returns `None` if it exceeds a limit, or contains aliases
-    /// or merge keys, which collectors never report.
+    /// Parses YAML that is known to be valid for a collector. Returns `None` if it exceeds a limit.
     pub(super) fn parse(text: &str) -> Option<SettingValue> {
         SettingValue::from_node(&tree::read(text, 0)?, DEPTH_MAX)
     }
@@ -36,7 +35,7 @@ impl SettingValue {
     fn from_node(node: &YamlNode, depth_left: usize) -> Option<SettingValue> {
         let convert_child = |node| SettingValue::from_node(node, depth_left.checked_sub(1)?);
         Some(match &node.value {
-            YamlValue::Text(_) if node.is_plain && node.is_null() => SettingValue::Null,
+            YamlValue::Text(_) if node.is_null() => SettingValue::Null,
             YamlValue::Text(text) if node.is_plain && !text.contains('\n') => SettingValue::Plain(text.clone()),
             YamlValue::Text(text) => SettingValue::Quoted(text.clone()),
             YamlValue::List(items) => SettingValue::List(items.iter().map(convert_child).collect::<Option<_>>()?),
@@ -47,7 +46,6 @@ impl SettingValue {
                 });
                 SettingValue::Map(entries.collect::<Option<_>>()?)
             }
-            YamlValue::Alias => return None,
         })
     }
 

@@ -13,13 +13,14 @@ mod text;
 
 use self::decode::{NodeDecoder, NodeSummary};
 pub use self::text::decode as decode_text;
+pub(crate) use self::text::{restore, translate};
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct YamlSummary {
     /// Whether any top-level key has a non-empty value.
     pub has_content: bool,
-    /// Whether anything follows the first document. A collector ignores it.
+    /// Whether anything follows the first document, even an empty one. A collector ignores it.
     pub has_more_documents: bool,
 }
 
@@ -43,8 +44,9 @@ pub struct SyntaxError {
 pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     let text = text::decode(file)?;
     text::check_version(&text)?;
+    let text = translate(&text);
     text::check_depth(&text)?;
-    let text = text::translate(&text);
+    let text = text::forbid_question_marks(&text);
     let mut documents = yaml_serde::Deserializer::from_str(&text);
     let root = match documents.next() {
         Some(first) => NodeDecoder::read(first, true).map_err(|(error, _)| syntax_error(&error))?,

@@ -50,6 +50,7 @@ fn accepts_files_that_collectors_accept() {
         "? a\n: 1",
         "a: b ? c\nd: [e]\nf:\n- ? g\n  : 1",
         "a: 1\n...\n",
+        r#"{a: "it\'s", b: 'C:\', c: 'd\/e', f: g\/h, i: "j\\/k"}"#,
     ] {
         assert_eq!(read(file.as_bytes()).map(|parsed| parsed.has_content), Ok(true), "{file:?}");
     }
@@ -74,6 +75,7 @@ fn invalid_files_are_rejected_with_a_position() {
         ("a: [http://host/?x=1]\n", 1, 17, "did not find expected ',' or ']'"),
         ("a: [\n", 2, 1, "did not find expected node content"),
         ("a: [b ? ]\n", 1, 7, "did not find expected ',' or ']'"),
+        (r#"a: "b\/c""#, 1, 6, "unknown escape character"),
         ("a: {[b]: 1}\n", 1, 5, "expected text as a key"),
     ] {
         let error = read(file.as_bytes()).expect_err(file);

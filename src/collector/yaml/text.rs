@@ -12,8 +12,10 @@ const DEPTH_MAX: usize = 128;
 /// Maximum number of opening brackets after a syntax error. [`check_depth`] cannot measure the depth past an error,
 /// so it counts the remaining brackets instead.
 const BRACKETS_MAX: usize = 1024;
-/// A substitute for characters that are plain text to go-yaml but not to the parser.
-const SUBSTITUTE: char = '\u{a789}';
+/// Characters that [`translate`] may hide from a parser, each with its substitute. The substitutes are Unicode
+/// noncharacters, which are reserved for such internal use.
+const SUBSTITUTES: [(char, char); 4] =
+    [(':', '\u{fdd0}'), ('\\', '\u{fdd1}'), ('/', '\u{fdd2}'), ('\u{feff}', '\u{fdd3}')];
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
@@ -94,41 +96,60 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
     Ok(())
 }
 
-/// Replaces characters so that the parser treats them as go-yaml does.
+/// Replaces characters so that a parser treats them as go-yaml does. [`restore`] puts them back.
 ///
-/// In a plain scalar inside brackets, go-yaml accepts `:` before a comma or bracket and rejects
-/// `?`; the parser does the opposite. To make the parser reject `?` too, it is replaced with `[`.
-/// go-yaml also treats a byte order mark after the start as text.
+/// - In a plain scalar inside brackets, go-yaml reads `:` before a comma or bracket as text.
+/// - Within double quotes, go-yaml knows the escape `\'`, and does not know `\/`.
+/// - go-yaml reads a byte order mark after the start as text.
 ///
-/// In all other contexts, both the originals and their replacements are ordinary text.
-pub(super) fn translate(text: &str) -> Cow<'_, str> {
-    let mut translated = String::new();
-    let mut copied_up_to = 0;
+/// In all other contexts, both the originals and their substitutes are ordinary text.
+pub(crate) fn translate(text: &str) -> String {
+    let mut translated = String::with_capacity(text.len());
+    let (mut previous, mut is_escaped) = (' ', false);
+    let mut characters = text.chars().peekable();
+    while let Some(character) = characters.next() {
+        let next = characters.peek().copied();
+        let is_hidden = match character {
+            ':' => is_word_character(previous) && next.is_some_and(|next| ",?[]{}".contains(next)),
+            '\\' => !is_escaped && next == Some('\''),
+            '/' => is_escaped,
+            _ => character == '\u{feff}',
+        };
+        let substitute = SUBSTITUTES.iter().find(|(original, _)| is_hidden && *original == character);
+        translated.push(substitute.map_or(character, |(_, substitute)| *substitute));
+        (previous, is_escaped) = (character, character == '\\' && !is_escaped);
+    }
+    translated
+}
+
+/// Undoes [`translate`] in the value of a scalar. `has_escapes` is set for a scalar in double quotes.
+pub(crate) fn restore(scalar: &str, has_escapes: bool) -> String {
+    let restore = |character| match SUBSTITUTES.iter().find(|(_, substitute)| *substitute == character) {
+        Some(('\\', _)) if has_escapes => None,
+        Some((original, _)) => Some(*original),
+        None => Some(character),
+    };
+    scalar.chars().filter_map(restore).collect()
+}
+
+/// Makes the parser reject `?` in a plain scalar inside brackets, as go-yaml does, by replacing it with `[`. In all
+/// other contexts, both characters are ordinary text.
+pub(super) fn forbid_question_marks(text: &str) -> String {
     let mut previous = ' ';
     // The last non-blank character of the current line, or a line feed if there is none yet.
     let mut last_non_blank = '\n';
-    let mut characters = text.char_indices().peekable();
-    while let Some((at, character)) = characters.next() {
-        let is_inside_word = !previous.is_whitespace() && !",[]{}\"'".contains(previous);
-        let next = characters.peek().map(|(_, next)| *next);
-        let continues_scalar = !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
+    let replace = |character: char| {
+        let continues_scalar = is_word_character(last_non_blank) && !"-:?".contains(last_non_blank);
+        let is_in_scalar = is_word_character(previous) || continues_scalar;
         previous = character;
         if character == '\n' || !character.is_whitespace() {
             last_non_blank = character;
         }
-        let replacement = match character {
-            ':' if is_inside_word && next.is_some_and(|next| ",?[]{}".contains(next)) => SUBSTITUTE,
-            '?' if is_inside_word || continues_scalar => '[',
-            '\u{feff}' => SUBSTITUTE,
-            _ => continue,
-        };
-        translated.push_str(&text[copied_up_to..at]);
-        translated.push(replacement);
-        copied_up_to = at + character.len_utf8();
-    }
-    if translated.is_empty() {
-        return Cow::Borrowed(text);
-    }
-    translated.push_str(&text[copied_up_to..]);
-    Cow::Owned(translated)
+        if character == '?' && is_in_scalar { '[' } else { character }
+    };
+    text.chars().map(replace).collect()
+}
+
+fn is_word_character(character: char) -> bool {
+    !character.is_whitespace() && !",[]{}\"'".contains(character)
 }

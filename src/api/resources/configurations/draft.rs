@@ -3,7 +3,7 @@
 use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected};
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
-use ampora_collector::check::{FINDINGS_MAX, undefined_variables};
+use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding};
 use ampora_rest::checks::{CheckScope, CheckedConfiguration};
 use axum::Json;
@@ -52,6 +52,12 @@ pub(super) async fn check_draft(
             return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
         }
     };
+    let not_compared = Unchecked::Components.to_string();
+    if let Some(limit) = report.not_checked.iter_mut().find(|limit| **limit == not_compared)
+        && !survey.available.is_empty()
+    {
+        *limit = Unchecked::UnreportedComponents.to_string();
+    }
     Ok(Json(CheckedConfiguration {
         available_components: survey.available,
         missing_components: survey.missing,

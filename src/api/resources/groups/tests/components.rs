@@ -51,12 +51,14 @@ async fn check_reports_pipelines_and_missing_components() {
         assert_eq!(checked["missing_components"], missing, "{query}");
         assert_eq!(checked["available_components"]["exporters"], json!(["debug"]));
         assert_eq!(checked["findings"], json!([]));
+        assert_eq!(checked["not_checked"][1], "whether agents that do not report their components have these");
         let logs = json!({"name": "logs", "signal": "logs", "receivers": ["otlp"], "processors": [],
             "exporters": ["kafka/a"]});
         assert_eq!(checked["pipelines"], json!([logs]));
     }
     let without_scope = check(&app, "", json!({ "files": files })).await.ok(200);
     assert_eq!(without_scope["missing_components"], json!([]));
+    assert_eq!(without_scope["not_checked"][1], "whether the agents have these components");
     let broken = check(&app, "", json!({"files": [{"name": "a.yaml", "body": "a: ["}]})).await;
     let finding = &broken.ok(200)["findings"][0];
     let fields = ["severity", "rule", "file"].map(|key| finding[key].clone());

@@ -1,0 +1,182 @@
+//! The components that a configuration defines, and the pipelines that use them.
+
+use std::collections::BTreeSet;
+
+use super::findings::shorten;
+use super::references::has_reference;
+use crate::components::ComponentKind;
+use crate::tree::{SourceRange, YamlNode, YamlValue};
+
+/// The extension that a supervisor adds to every configuration. It can therefore be used without a definition.
+pub(super) const SUPERVISOR_EXTENSION: &str = "opamp";
+
+/// The ID of a component or pipeline: `type` or `type/name`.
+pub(super) struct Id {
+    /// The ID without the whitespace around its parts, which collectors ignore.
+    pub(super) text: String,
+    pub(super) location: SourceRange,
+}
+
+impl Id {
+    pub(super) fn of(node: &YamlNode) -> Self {
+        let written = node.text().unwrap_or_default();
+        let text = match written.split_once('/') {
+            None => written.trim().to_owned(),
+            Some((type_name, name)) => format!("{}/{}", type_name.trim(), name.trim()),
+        };
+        Self { text, location: node.location }
+    }
+
+    /// Returns the type of a component, or the signal of a pipeline.
+    pub(super) fn type_name(&self) -> &str {
+        self.text.split_once('/').map_or(&self.text, |(type_name, _)| type_name)
+    }
+
+    /// Returns the text for a finding.
+    pub(super) fn shown(&self) -> &str {
+        shorten(&self.text)
+    }
+}
+
+/// The IDs in a section or list.
+pub(super) struct Ids {
+    pub(super) ids: Vec<Id>,
+    texts: BTreeSet<String>,
+    /// Whether all IDs are known. They are not if a reference supplies some, or if a value has the wrong type.
+    pub(super) is_complete: bool,
+}
+
+impl Ids {
+    /// Returns the keys of the map at `path`.
+    fn from_keys(root: &YamlNode, path: &[&str]) -> Self {
+        Self::new(root, path, |map| match &map.value {
+            YamlValue::Map(entries) => Some(entries.iter().map(|(key, _)| key).collect()),
+            YamlValue::Text(_) | YamlValue::List(_) => None,
+        })
+    }
+
+    /// Returns the items of the list at `path`.
+    fn from_items(root: &YamlNode, path: &[&str]) -> Self {
+        Self::new(root, path, |list| matches!(list.value, YamlValue::List(_)).then(|| list.items().iter().collect()))
+    }
+
+    /// `members` returns the nodes of the IDs, or `None` for a value of another type.
+    fn new(root: &YamlNode, path: &[&str], members: fn(&YamlNode) -> Option<Vec<&YamlNode>>) -> Self {
+        let nodes = match root.at(path).filter(|node| !node.is_null()) {
+            Some(node) => members(node),
+            None => {
+                let mut parents = (0..path.len()).filter_map(|length| root.at(&path[..length]));
+                parents.all(|parent| parent.is_null() || matches!(parent.value, YamlValue::Map(_))).then(Vec::new)
+            }
+        };
+        let is_literal = |node: &&&YamlNode| node.text().is_some() && !node.is_null() && !has_reference(node);
+        let ids: Vec<_> = nodes.iter().flatten().filter(is_literal).map(|node| Id::of(node)).collect();
+        let is_complete = nodes.is_some_and(|nodes| nodes.len() == ids.len());
+        Self { texts: ids.iter().map(|id| id.text.clone()).collect(), ids, is_complete }
+    }
+
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.texts.contains(id)
+    }
+
+    /// Returns whether an ID is certainly absent.
+    pub(super) fn lacks(&self, id: &str) -> bool {
+        self.is_complete && !self.contains(id)
+    }
+
+    /// Returns whether there is certainly no ID.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_complete && self.ids.is_empty()
+    }
+
+    pub(super) fn to_strings(&self) -> Vec<String> {
+        self.ids.iter().map(|id| id.text.clone()).collect()
+    }
+}
+
+/// The component lists of one pipeline.
+pub(super) struct PipelineIds {
+    pub(super) id: Id,
+    pub(super) receivers: Ids,
+    pub(super) processors: Ids,
+    pub(super) exporters: Ids,
+}
+
+impl PipelineIds {
+    /// Returns the three lists, each with the role that its components have.
+    pub(super) fn lists(&self) -> [(ComponentKind, &Ids); 3] {
+        [
+            (ComponentKind::Receiver, &self.receivers),
+            (ComponentKind::Processor, &self.processors),
+            (ComponentKind::Exporter, &self.exporters),
+        ]
+    }
+
+    /// Returns the path of one of the lists.
+    pub(super) fn path(&self, role: ComponentKind) -> [&str; 4] {
+        ["service", "pipelines", self.id.shown(), role.section()]
+    }
+}
+
+/// The IDs of a configuration.
+pub(super) struct Outline<'a> {
+    root: &'a YamlNode,
+    /// The IDs of each section, in the order of [`ComponentKind::ALL`].
+    defined: [Ids; 5],
+    /// The IDs that pipelines or `service::extensions` name, in the same order.
+    used: [BTreeSet<String>; 5],
+    pub(super) pipelines: Vec<PipelineIds>,
+    /// Whether there is certainly no pipeline.
+    pub(super) has_no_pipelines: bool,
+    /// Whether all pipelines and all their components are known.
+    pub(super) has_complete_pipelines: bool,
+    /// The IDs in `service::extensions`.
+    pub(super) enabled_extensions: Ids,
+}
+
+impl<'a> Outline<'a> {
+    pub(super) fn of(root: &'a YamlNode) -> Self {
+        let path = ["service", "pipelines"];
+        let pipelines = root.at(&path).map(YamlNode::entries).unwrap_or_default().iter();
+        let pipelines = pipelines.map(|(key, lists)| PipelineIds {
+            id: Id::of(key),
+            receivers: Ids::from_items(lists, &["receivers"]),
+            processors: Ids::from_items(lists, &["processors"]),
+            exporters: Ids::from_items(lists, &["exporters"]),
+        });
+        let pipelines: Vec<_> = pipelines.collect();
+        let lists = || pipelines.iter().flat_map(PipelineIds::lists);
+        let enabled_extensions = Ids::from_items(root, &["service", "extensions"]);
+        let used = ComponentKind::ALL.map(|kind| {
+            let lists = lists().chain([(ComponentKind::Extension, &enabled_extensions)]);
+            lists.filter(|(role, _)| kind.can_act_as(*role)).flat_map(|(_, ids)| ids.to_strings()).collect()
+        });
+        let pipeline_ids = Ids::from_keys(root, &path);
+        Self {
+            root,
+            defined: ComponentKind::ALL.map(|kind| Ids::from_keys(root, &[kind.section()])),
+            used,
+            has_no_pipelines: pipeline_ids.is_empty(),
+            has_complete_pipelines: pipeline_ids.is_complete && lists().all(|(_, ids)| ids.is_complete),
+            pipelines,
+            enabled_extensions,
+        }
+    }
+
+    /// Returns the IDs that the section of a kind defines.
+    pub(super) fn defined(&self, kind: ComponentKind) -> &Ids {
+        &self.defined[kind as usize]
+    }
+
+    /// Returns whether a pipeline or `service::extensions` names a component, or the supervisor enables it.
+    pub(super) fn is_used(&self, kind: ComponentKind, id: &str) -> bool {
+        self.used[kind as usize].contains(id) || (kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION)
+    }
+
+    /// Returns the ID and the settings of each component of a kind that is known to be started.
+    pub(super) fn started(&self, kind: ComponentKind) -> impl Iterator<Item = (&'a str, &'a YamlNode)> {
+        let entries = self.root.get(kind.section()).map(YamlNode::entries).unwrap_or_default().iter();
+        let started = entries.filter(move |(key, _)| self.is_used(kind, &Id::of(key).text));
+        started.map(|(key, settings)| (key.text().unwrap_or_default(), settings))
+    }
+}
