@@ -24,7 +24,7 @@ endpoints! {
 }
 
 named_enum! {
-    /// What an invited cluster may do: only read, or also run rollouts.
+    /// The rights of an invited cluster: only to read, or also to run rollouts.
     Grant {
         Read = "read",
         Rollouts = "rollouts",

@@ -17,7 +17,7 @@ endpoints! {
 }
 
 named_enum! {
-    /// What a caller may do. Each role includes the ones before it.
+    /// The rights of a caller. Each role includes the ones before it.
     Role {
         Viewer = "viewer",
         Operator = "operator",
