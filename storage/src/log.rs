@@ -19,7 +19,7 @@ use openraft::{EntryPayload, OptionalSend};
 
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS_MAX, CrashKv, Kv, Op};
+use crate::kv::{BATCH_OPS, CrashKv, Kv, Op};
 use crate::parts;
 
 /// Key prefix of entries. The index follows, big-endian.
@@ -188,7 +188,7 @@ impl Log {
         let mut next = self.last_index(from, &to)?;
         while let Some(index) = next {
             let start_key = entry_key(index);
-            let parts = self.kv.range(&start_key, &to, BATCH_OPS_MAX)?;
+            let parts = self.kv.range(&start_key, &to, BATCH_OPS)?;
             // `Kv::last` is slow, so search again only if an index is missing. That happens before the first entry,
             // where an interrupted purge may have left much older ones.
             next =
@@ -296,7 +296,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let mut ops = Vec::new();
         for entry in entries {
             let bytes = encode(EnvelopeKind::LogEntry, &entry)?;
-            if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS_MAX {
+            if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS {
                 // each entry is complete within one batch, and batches reach the disk in order
                 self.kv.batch(std::mem::take(&mut ops))?;
             }

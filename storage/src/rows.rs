@@ -22,7 +22,7 @@ use self::keys::{generation_key, in_memory_ranges, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS_MAX, FatalErrorHandler, Kv, Op};
+use crate::kv::{BATCH_OPS, FatalErrorHandler, Kv, Op};
 use crate::parts;
 
 /// Maximum number of rows in a segment, and therefore the most rows that one log entry may change.
@@ -180,7 +180,7 @@ impl Segment {
         let rows = change.dirty.len() + change.puts.len();
         self.dirty.len() + self.puts.len() + rows <= SEGMENT_ROWS_MAX
             && self.bytes + bytes <= SEGMENT_BYTES_MAX
-            && self.ops + ops < BATCH_OPS_MAX
+            && self.ops + ops < BATCH_OPS
     }
 }
 
@@ -267,7 +267,7 @@ impl Shared {
         };
         for (key, row) in &segment.puts {
             add(&mut ops, key, row)?;
-            if ops.len() > BATCH_OPS_MAX / 2 {
+            if ops.len() > BATCH_OPS / 2 {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Kv, Op, Pair, check_limits};
+use super::{Kv, Op, Pair, check_values};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -124,7 +124,7 @@ impl Kv for CrashKv {
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
-        check_limits(&ops)?;
+        check_values(&ops)?;
         let mut inner = self.inner.lock();
         inner.check_writable()?;
         apply(&mut inner.visible, ops.clone());

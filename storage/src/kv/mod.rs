@@ -12,11 +12,11 @@ pub use sled::{FatalErrorHandler, SledKv};
 /// Maximum size of a value. With larger values, sled 0.34 moves leaves of its tree into files that it never syncs.
 pub const VALUE_BYTES_MAX: usize = 4096;
 
-/// Maximum number of changes in one batch. sled holds a process-wide lock while it applies a batch.
+/// The number of changes at which writers end a batch, because sled holds a process-wide lock while it applies one.
 ///
-/// The limit is large enough for the rows of the largest log entry. That entry acknowledges 254 deliveries, each of a
-/// different dispatch with the longest possible message.
-pub const BATCH_OPS_MAX: usize = 2560;
+/// The rows of one log entry must be written together, so their batch may be larger. [`ampora_raft::fleet::limits::ROWS_MAX`]
+/// limits it. The store accepts it, because a refusal would stop every node at the same entry.
+pub const BATCH_OPS: usize = 2560;
 
 /// One change in a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
     /// Applies all changes or none. They are visible immediately and durable after the next [`Kv::flush`].
     ///
     /// # Errors
-    /// Fails if the disk fails, or if a value or the batch is too large.
+    /// Fails if the disk fails, or if a value is too large.
     fn batch(&self, ops: Vec<Op>) -> io::Result<()>;
 
     /// Waits until all previous changes are on the disk.
@@ -63,11 +63,8 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
     fn flush(&self) -> io::Result<()>;
 }
 
-/// Rejects a batch that has too many changes or contains a value that is too large.
-fn check_limits(ops: &[Op]) -> io::Result<()> {
-    if ops.len() > BATCH_OPS_MAX {
-        return Err(io::Error::other(format!("a batch of {} changes is larger than {BATCH_OPS_MAX}", ops.len())));
-    }
+/// Rejects a batch that contains a value that is too large.
+fn check_values(ops: &[Op]) -> io::Result<()> {
     let large = ops.iter().find_map(|op| match op {
         Op::Put(_, value) if value.len() > VALUE_BYTES_MAX => Some(value.len()),
         Op::Put(..) | Op::Remove(_) => None,

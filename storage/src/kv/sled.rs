@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Kv, Op, Pair, check_limits};
+use super::{Kv, Op, Pair, check_values};
 
 /// Size of sled's page cache. The fleet is in memory anyway, and other pages come from the operating system's cache.
 const CACHE_BYTES: u64 = 4 * 1024 * 1024;
@@ -112,7 +112,7 @@ impl Kv for SledKv {
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
-        check_limits(&ops)?;
+        check_values(&ops)?;
         // A single change is atomic by itself. A batch would cost sled a write to the disk before and after it.
         if let [Op::Put(key, value)] = &ops[..] {
             return self.report_if_error(self.db.insert(key, &value[..])).map(drop);

@@ -60,11 +60,10 @@ fn last_is_the_final_pair_of_any_range() {
 }
 
 #[test]
-fn oversized_values_and_batches_are_refused() {
+fn oversized_values_are_refused() {
     for_each_store(|kv| {
         let large = vec![0; VALUE_BYTES_MAX + 1];
         assert!(kv.batch(vec![put(b"k", &large)]).is_err());
-        assert!(kv.batch(vec![put(b"k", b""); BATCH_OPS_MAX + 1]).is_err());
         assert_eq!(kv.get(b"k").unwrap(), None);
     });
 }

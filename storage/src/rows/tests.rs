@@ -58,6 +58,11 @@ impl Fixture {
         self.rows.shared.flusher.wait().unwrap();
     }
 
+    fn assert_fleet_is_written(&self) {
+        self.wait_until_written();
+        assert_eq!(Fleet::load(self.rows.load().unwrap().rows.into_iter()).unwrap(), self.fleet);
+    }
+
     /// Applies the upload of a small body whose hash and content depend on `n`.
     fn apply_body(&mut self, n: u16) -> (ConfigHash, Applied) {
         let mut hash = [0; 32];
@@ -73,11 +78,9 @@ impl Fixture {
     }
 }
 
-/// Each of the 30 configurations has a row of about 500 KiB. Together they need more operations than one batch allows.
-#[test]
-fn many_large_rows_are_written_in_several_batches() {
-    let kv = CrashKv::default();
-    let mut fixture = start_fixture(&kv, ignore_errors());
+/// Creates 30 configurations, and returns the keys of all rows. Each configuration has a row of about 500 KiB, so that
+/// together they need more than [`BATCH_OPS`] operations.
+fn create_large_rows(fixture: &mut Fixture) -> Vec<RowKey> {
     for n in 0..30_u16 {
         let name: Arc<str> = format!("configuration-{n}").into();
         for version in 0..18 {
@@ -97,13 +100,28 @@ fn many_large_rows_are_written_in_several_batches() {
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }
     }
-    let keys: Vec<_> = fixture.fleet.rows().map(|(key, _)| key).collect();
-    for key in &keys {
-        fixture.stage(vec![key.clone()], Vec::new());
+    fixture.fleet.rows().map(|(key, _)| key).collect()
+}
+
+#[test]
+fn large_rows_of_many_entries_are_written_in_several_batches() {
+    let mut fixture = start_fixture(&CrashKv::default(), ignore_errors());
+    let keys = create_large_rows(&mut fixture);
+    let writer_is_held = fixture.rows.shared.generation.lock();
+    for key in keys {
+        fixture.stage(vec![key], Vec::new());
     }
-    fixture.wait_until_written();
-    let loaded = fixture.rows.load().unwrap();
-    assert_eq!(Fleet::load(loaded.rows.into_iter()).unwrap(), fixture.fleet);
+    assert!(fixture.rows.shared.pending.lock().segments.len() > 1);
+    drop(writer_is_held);
+    fixture.assert_fleet_is_written();
+}
+
+#[test]
+fn the_rows_of_one_entry_are_written_however_large_they_are() {
+    let mut fixture = start_fixture(&CrashKv::default(), ignore_errors());
+    let keys = create_large_rows(&mut fixture);
+    fixture.stage(keys, Vec::new());
+    fixture.assert_fleet_is_written();
 }
 
 #[test]

@@ -37,7 +37,7 @@ declare::tables! {
     /// An API token.
     9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
     /// The outcome of a request with an idempotency key.
-    10 idempotency_keys: Table<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 15;
+    10 idempotency_keys: Table<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 10;
     /// The head of the audit chain.
     11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
     /// An audit record.
@@ -87,6 +87,7 @@ pub struct RowKind {
     pub name: &'static str,
     /// Whether the rows are only on disk. They are then read through the store.
     pub is_disk_only: bool,
-    /// The number of parts, of 4 KiB each, in which the store writes the largest record that the fleet allows.
+    /// The number of parts, of 4 KiB each, in which the store writes the largest record that the fleet allows. The
+    /// store plans its batches with it, so an estimate is enough.
     pub parts_max: usize,
 }
