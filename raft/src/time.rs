@@ -83,7 +83,7 @@ impl LeaseClock {
         self.valid_until = BootTime::ZERO;
     }
 
-    /// Boot time at which the lease ends; 0 before the first grant.
+    /// Boot time at which the lease ends; [`BootTime::ZERO`] before the first grant.
     pub fn valid_until(&self) -> BootTime {
         self.valid_until
     }

@@ -218,7 +218,7 @@ impl AgentServer {
         self.registry.presence(uid, self.clock.boot_time(), window_ms)
     }
 
-    /// Schedules a timer for the agent's session at the boot time `at`. Does nothing if `at` is `None`.
+    /// Schedules a timer for the agent's session. Does nothing if `at` is `None`.
     pub fn schedule(&self, uid: InstanceUid, at: Option<BootTime>) {
         if let Some(at) = at {
             self.timers.lock().insert((at, uid));

@@ -186,7 +186,7 @@ impl HistoryReader {
         Some(result.map(|(items, is_fresh)| (PartialPage::new(items, limit), is_fresh)))
     }
 
-    /// Reads a page of the fleet as it was at `at`.
+    /// Reads a page of the fleet as it was at a given time.
     ///
     /// # Errors
     /// Fails if Postgres is not configured or does not answer.

@@ -62,7 +62,7 @@ pub fn is_time_zone(name: &str) -> bool {
     TimeZone::get(name).is_ok_and(|zone| !zone.is_unknown())
 }
 
-/// Returns the start and end of the window's current or next occurrence, that is, the first that ends after `wall_time`.
+/// Returns the start and end of the window's current or next occurrence: the first that ends after `wall_time`.
 fn next_occurrence(window: &ChangeWindow, wall_time: WallTime) -> Option<(WallTime, WallTime)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
     let now = Timestamp::from_millisecond(wall_time.as_ms().try_into().ok()?).ok()?;

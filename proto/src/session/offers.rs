@@ -319,7 +319,8 @@ impl OfferState {
         self.desired.is_some() && self.discarded.as_deref() == self.desired.as_ref()
     }
 
-    /// When to offer the desired hash: `None` for never, 0 for immediately. `has_push` means that a push is waiting.
+    /// When to offer the desired hash: `None` for never, [`BootTime::ZERO`] for immediately. `has_push` means that a
+    /// push is waiting.
     pub(super) fn due_at(&self, recipient: Recipient, has_push: bool) -> Option<BootTime> {
         let hash = self.desired?;
         let accepts_config = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
@@ -420,7 +421,8 @@ impl LastOffer {
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
     }
 
-    /// When to repeat this offer, by the table in the module documentation: `None` for never, 0 for immediately.
+    /// When to repeat this offer, by the table in the module documentation: `None` for never, [`BootTime::ZERO`] for
+    /// immediately.
     fn due_at(&self, recipient: Recipient) -> Option<BootTime> {
         let retry_at = |tries: u8| self.at + retry_delay_ms(tries);
         let is_polling = recipient.transport == Transport::Http;

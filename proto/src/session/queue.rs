@@ -316,7 +316,7 @@ impl InstructionQueue {
         });
     }
 
-    /// The earliest deadline of a sent restart or push, or 0 if events wait to be fetched.
+    /// The earliest deadline of a sent restart or push, or [`BootTime::ZERO`] if events wait to be fetched.
     pub(super) fn next_deadline(&self) -> Option<BootTime> {
         if !self.events.is_empty() {
             return Some(BootTime::ZERO);

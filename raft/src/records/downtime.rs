@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Downtime {
     /// The total in milliseconds, measured by wall clocks.
     pub total_ms: u64,
-    /// Wall time of the last measurement; 0 before the first.
+    /// Wall time of the last measurement; [`WallTime::ZERO`] before the first.
     pub wall_time: WallTime,
     /// Fleet time of the last measurement.
     pub at: FleetTime,

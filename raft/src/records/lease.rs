@@ -18,8 +18,8 @@ pub struct Lease {
     pub epoch: Epoch,
     /// The fence that all operations under the lease must carry. It grows with each holder.
     pub fence: Fence,
-    /// The earliest fleet time at which another node can acquire the lease after its holder has failed; 0 while the
-    /// lease is held.
+    /// The earliest fleet time at which another node can acquire the lease after its holder has failed;
+    /// [`FleetTime::ZERO`] while the lease is held.
     pub not_before: FleetTime,
     /// Fleet time at which the lease was acquired.
     pub acquired_at: FleetTime,

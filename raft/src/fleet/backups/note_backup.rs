@@ -39,8 +39,8 @@ impl Command for NoteBackup {
 }
 
 impl Fleet {
-    /// Returns the age of the last scheduled backup at the fleet time `fleet_time`. The age includes periods in which the
-    /// cluster was stopped.
+    /// Returns the age of the last scheduled backup at `fleet_time`. The age includes periods in which the cluster was
+    /// stopped.
     pub fn backup_age_ms(&self, fleet_time: FleetTime) -> Option<u64> {
         (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_time).ms_since(self.last_backup.taken_at))
     }

@@ -93,7 +93,7 @@ fn reopen(stage: &mut OpenedStage) -> Option<()> {
     std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }
 
-/// Suspends offers until `until`, or resumes them if it is `None`.
+/// Suspends offers until a given time, or resumes them if it is `None`.
 ///
 /// When offers resume, the time limit for confirming the version restarts. Bad health that began while offers were
 /// suspended does not count as a failure.

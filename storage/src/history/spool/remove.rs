@@ -69,7 +69,7 @@ impl Spool {
         Ok(removed)
     }
 
-    /// Removes events with a wall time before `before`, regardless of their sequence numbers.
+    /// Removes the events that are older than `before`, regardless of their sequence numbers.
     ///
     /// The first call hides them all. Each call then counts the events of one segment, or rewrites one that has had
     /// expired events for [`expired_ms_max`](super::SpoolLimits::expired_ms_max), if the disk has room for that.
