@@ -13,6 +13,7 @@ mod findings;
 mod merge;
 mod outline;
 mod pipelines;
+mod plain_secrets;
 mod purpose;
 mod references;
 mod signals;
@@ -32,8 +33,8 @@ use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
 use super::components::{Component, ComponentKind};
 use super::tree::{self, SourceRange, YamlNode, YamlValue};
+use super::variables;
 use super::yaml::{self, SyntaxError};
-use super::{settings, variables};
 
 /// Maximum number of findings in a report.
 pub const FINDINGS_MAX: usize = 100;
@@ -127,19 +128,15 @@ pub struct CheckReport {
     pub unchecked: BTreeSet<Unchecked>,
 }
 
-/// Checks a configuration. `is_secret` decides from a setting's name and value whether the value is a secret.
+/// Checks a configuration.
 #[must_use]
-pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> CheckReport {
+pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
     let mut findings = Findings::default();
-    let mut report = CheckReport::default();
-    match read_merged(files, &mut findings) {
-        Some(root) => {
-            report = check_merged(&root, &mut findings);
-            settings::check(&root, is_secret, &mut report.findings);
-        }
-        None => report.unchecked = [Unchecked::Content].into(),
-    }
-    report.findings.extend(findings.into_vec());
+    let mut report = match read_merged(files, &mut findings) {
+        Some(root) => check_merged(&root, &mut findings),
+        None => CheckReport { unchecked: [Unchecked::Content].into(), ..CheckReport::default() },
+    };
+    report.findings = findings.into_vec();
     let order = |finding: &Finding| {
         let SourceRange { file, line, column, .. } = finding.location;
         (finding.severity.clone(), file, line, column, finding.message.clone())
@@ -170,7 +167,7 @@ fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<Yaml
     merged.or_else(|| (!has_foreign_file).then(empty_root)).filter(|_| !has_unread_file)
 }
 
-/// Parses a file, and reports problems of its syntax.
+/// Parses a file, and reports problems of its syntax and its secrets.
 fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNode> {
     let summary = match yaml::read(body) {
         Ok(summary) => summary,
@@ -185,6 +182,9 @@ fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNo
         findings.warning("ignored_document", SourceRange::point(file, line, 1), &[], message);
     }
     let root = tree::read(&text, file);
+    if let Some(root) = &root {
+        plain_secrets::check(&text, root, findings);
+    }
     // A file with only comments has no document.
     root.map(merge::expand_paths).or_else(|| (!summary.has_content).then(empty_root))
 }

@@ -58,7 +58,7 @@ pub fn check_files(files: &Files) -> CheckedFiles {
     let sources = files.iter().zip(&is_merged);
     let sources = sources
         .map(|(file, &is_merged)| SourceFile { name: &file.name, body: if is_merged { &file.body } else { &[] } });
-    let mut found = check::check(&sources.collect::<Vec<_>>(), redact::is_secret);
+    let mut found = check::check(&sources.collect::<Vec<_>>());
     if found.required_components.is_empty() && found.pipelines.is_empty() && !files.iter().any(is_yaml) {
         // The content types already say that the files are meant for another kind of agent.
         found.findings.retain(|finding| ![check::FOREIGN_FILE, "no_pipelines"].contains(&finding.rule));

@@ -4,7 +4,7 @@ pub mod adopt;
 pub mod check;
 pub mod components;
 pub mod files;
-mod settings;
+pub mod secrets;
 mod tree;
 pub mod variables;
 pub mod yaml;

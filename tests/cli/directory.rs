@@ -109,6 +109,17 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
 }
 
 #[test]
+fn an_export_warns_about_secrets_in_variables_and_not_about_other_values() {
+    let node = AMPORA.start(&[]);
+    let text = "password: ${ampora:db}\nheaders: {tenant: blue, site: '${ampora:site}'}\n";
+    run_with_input(&node, &["configs", "put", "edge", "-"], text).ok();
+    run_line(&node, "groups put eu --selector region=eu --config edge --var db=hunter22 --var site=oslo").ok();
+    let warnings = export(&node, &TempDir::new().unwrap(), "").failed(0);
+    assert_contains(&warnings, &["eu.yaml: the variable db seems to be a secret"]);
+    assert_eq!(warnings.lines().count(), 1, "{warnings}");
+}
+
+#[test]
 fn an_export_reproduces_the_directory() {
     let node = AMPORA.start(&[]);
     let files = [

@@ -61,9 +61,9 @@ fn pattern_keys(expr: &Expr) -> Vec<&Key> {
 fn is_redacted(record: &AgentRecord, key: &Key) -> bool {
     let description = &record.description;
     match key {
-        Key::Field(Field::Name) => redact::is_secret("", &description.name),
-        Key::Field(Field::AgentType) => redact::is_secret("", &description.agent_type),
-        Key::Field(Field::AgentVersion) => redact::is_secret("", &description.agent_version),
+        Key::Field(Field::Name) => redact::hides_part_of(&description.name),
+        Key::Field(Field::AgentType) => redact::hides_part_of(&description.agent_type),
+        Key::Field(Field::AgentVersion) => redact::hides_part_of(&description.agent_version),
         Key::Label(name) | Key::Reported(name) | Key::Server(name) => {
             let reported = description.labels.iter().map(|label| (&label.key, &label.value));
             let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));

@@ -105,7 +105,7 @@ mod tests {
              extensions: {{oidc: , health_check: {{endpoint: '0.0.0.0:13133'}}}}\n\
              service: {{extensions: [oidc, health_check], pipelines: {{logs: {{receivers: [a], exporters: [b]}}}}}}"
         );
-        let report = check(&[SourceFile { name: "", body: text.as_bytes() }], |_, _| false);
+        let report = check(&[SourceFile { name: "", body: text.as_bytes() }]);
         report.findings.into_iter().map(|finding| (finding.rule, finding.path, finding.location.line)).collect()
     }
 
@@ -129,7 +129,7 @@ mod tests {
         for (enabled, rule) in [("zpages/a", "open_debug_page"), ("", "no_pipelines")] {
             let text =
                 format!("service: {{extensions: [{enabled}]}}\nextensions: {{zpages/a: {{endpoint: ':55679'}}}}");
-            let report = check(&[SourceFile { name: "", body: text.as_bytes() }], |_, _| false);
+            let report = check(&[SourceFile { name: "", body: text.as_bytes() }]);
             assert_eq!(report.findings.last().map(|finding| finding.rule), Some(rule));
         }
     }

@@ -18,7 +18,7 @@ service:
 
 fn check_text(text: &str) -> CheckReport {
     let body = text.as_bytes();
-    check(&[SourceFile { name: "", body }], |_, _| false)
+    check(&[SourceFile { name: "", body }])
 }
 
 /// Returns the errors in a text, with their lines and columns.
@@ -150,7 +150,7 @@ fn a_long_pipeline_is_not_checked_in_quadratic_time() {
 
 fn check_files(files: &[(&str, &str)]) -> CheckReport {
     let files: Vec<_> = files.iter().map(|(name, text)| SourceFile { name, body: text.as_bytes() }).collect();
-    check(&files, |_, _| false)
+    check(&files)
 }
 
 const PIPELINES: &str = "\

@@ -53,6 +53,31 @@ const SHALLOW_LAST_WORDS: [&str; 21] = [
     "signature",
 ];
 
+/// If a normalized name ends in one of these or its plural, the setting is meant for a credential.
+///
+/// Most keys and tokens need no entry, because their values look random.
+const CREDENTIAL_ENDINGS: [&str; 19] = [
+    "accesskey",
+    "apikey",
+    "authorization",
+    "community",
+    "credential",
+    "hmackey",
+    "honeycombteam",
+    "ingestkey",
+    "licensekey",
+    "passcode",
+    "passphrase",
+    "passwd",
+    "password",
+    "privatekey",
+    "pwd",
+    "secret",
+    "secretkey",
+    "sharedkey",
+    "token",
+];
+
 /// Ordinary words that end in `pass`.
 const HARMLESS_PASS_WORDS: [&str; 6] = ["bypass", "compass", "fieldpass", "namepass", "proxypass", "tagpass"];
 
@@ -60,13 +85,15 @@ const HARMLESS_PASS_WORDS: [&str; 6] = ["bypass", "compass", "fieldpass", "namep
 const REPRESENTATIONS: [&str; 9] = ["b64", "base64", "content", "data", "header", "hex", "inline", "string", "value"];
 
 /// Suffixes that end in `key` but do not indicate a secret.
-const HARMLESS_KEYS: [&str; 13] = [
+const HARMLESS_KEYS: [&str; 15] = [
+    "allowedkey",
     "attributekey",
     "cachekey",
     "contextkey",
     "fieldkey",
     "foreignkey",
     "groupkey",
+    "ignoredkey",
     "labelkey",
     "messagekey",
     "metadatakey",
@@ -165,17 +192,42 @@ pub(super) fn is_sensitive_in_text(name: &str, may_be_prose: bool) -> bool {
     sensitivity(name) != Sensitivity::None && !(may_be_prose && is_common_word())
 }
 
-/// Returns whether a name ends in a sensitive word, ignoring a trailing number or one of the [`REPRESENTATIONS`].
+/// Returns whether a name ends in a sensitive word.
 fn has_sensitive_ending(name: &str) -> bool {
+    let stem = stem(name);
+    let normalized = normalize(stem);
+    ends_with_password(&normalized) || ends_with_key(&normalized) || SHALLOW_LAST_WORDS.contains(&&*last_word(stem))
+}
+
+/// Returns whether a name says that its value is a credential, as `client_secret` does and `secret_name` does not.
+pub(super) fn names_credential(name: &str) -> bool {
+    // A receiver of webhooks authenticates its clients by this header.
+    if sensitivity(name) == Sensitivity::None {
+        return name == "required_header";
+    }
+    let normalized = normalize(stem(name));
+    let singular = normalized.strip_suffix('s').unwrap_or(&normalized);
+    let is_limit = normalized.starts_with("max");
+    !is_limit && (ends_with_password(&normalized) || CREDENTIAL_ENDINGS.iter().any(|end| singular.ends_with(end)))
+}
+
+/// Removes a trailing number or one of the [`REPRESENTATIONS`] from a name.
+fn stem(name: &str) -> &str {
     let stem = REPRESENTATIONS.iter().find_map(|word| {
         let (stem, end) = name.split_at_checked(name.len().checked_sub(word.len())?)?;
         end.eq_ignore_ascii_case(word).then_some(stem)
     });
-    let stem = stem.unwrap_or(name).trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let normalized = normalize(stem);
-    let is_password = normalized.ends_with("pw")
-        || normalized.ends_with("pass") && !HARMLESS_PASS_WORDS.iter().any(|word| normalized.ends_with(word));
-    is_password || ends_with_key(&normalized) || SHALLOW_LAST_WORDS.contains(&&*last_word(stem))
+    stem.unwrap_or(name).trim_end_matches(|letter: char| letter.is_ascii_digit())
+}
+
+fn ends_with_password(normalized: &str) -> bool {
+    normalized.ends_with("pw")
+        || normalized.ends_with("pass") && !HARMLESS_PASS_WORDS.iter().any(|word| normalized.ends_with(word))
+}
+
+/// Returns whether a key holds the type or the file of its parent's secret, as in `authorization: {type: Bearer}`.
+pub(super) fn describes_secret(name: &str) -> bool {
+    matches!(name, "file" | "type") || name.ends_with("_file")
 }
 
 /// Returns whether a key holds the value of its parent, as `inline` does in `key: {inline: …}`.
@@ -210,7 +262,14 @@ fn last_word(name: &str) -> String {
 
 /// Returns whether a key holds a map of headers. All values in such a map are redacted.
 pub(super) fn is_headers(name: &str) -> bool {
-    name.contains(['h', 'H']) && normalize(name).ends_with("headers")
+    // The settings of CORS list only names.
+    name.contains(['h', 'H'])
+        && normalize(name).strip_suffix("headers").is_some_and(|kind| !matches!(kind, "allowed" | "exposed"))
+}
+
+/// Returns whether a map under this key describes one header.
+pub(super) fn is_single_header(name: &str) -> bool {
+    name.ends_with("header") || name.ends_with("Header")
 }
 
 /// Returns whether the string value of a label or variable with this name is secret.
@@ -231,8 +290,9 @@ pub(super) fn is_secret_flag(argument: &str) -> bool {
 ///
 /// In `{key: env, action: insert}`, `action` shows that `env` is the name of an attribute, label or header.
 pub(super) fn implies_attribute_key(sibling: &str) -> bool {
-    const SIBLINGS: [&str; 14] = [
+    const SIBLINGS: [&str; 15] = [
         "action",
+        "defaultvalue",
         "effect",
         "from",
         "fromattribute",
@@ -254,20 +314,27 @@ pub(super) fn implies_attribute_key(sibling: &str) -> bool {
 pub(super) const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 
 /// Returns whether a value is empty, is a boolean, consists only of references such as `${env:NAME}`, or is already
-/// redacted.
+/// redacted or masked.
 pub(super) fn is_harmless(value: &str) -> bool {
     let value = value.trim();
-    matches!(value.to_ascii_lowercase().as_str(), "" | "~" | "null" | "true" | "false" | "[]" | "{}")
+    let lower = value.to_ascii_lowercase();
+    matches!(&*lower, "" | "~" | "null" | "true" | "false" | "[]" | "{}")
+        || is_mask(&lower)
         || is_reference(value)
         || value.trim_start_matches(['"', '\'']).starts_with(PLACEHOLDER_PREFIX)
 }
 
-/// Returns whether a value consists only of references, optionally after `Bearer` or `Basic`.
+/// Returns whether a value in lower case is a mask such as `***`, `<masked>` or `[token_redacted]`.
+fn is_mask(value: &str) -> bool {
+    let words = value.trim_matches(['*', '<', '>', '[', ']']);
+    words.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        && (words.is_empty() || words.split('_').any(|word| matches!(word, "masked" | "redacted")))
+}
+
+/// Returns whether a value consists only of references, optionally after a scheme such as `Bearer` or `Api-Token`.
 fn is_reference(value: &str) -> bool {
-    let mut rest = value;
-    for scheme in ["Bearer ", "Basic ", "bearer ", "basic "] {
-        rest = rest.strip_prefix(scheme).unwrap_or(rest);
-    }
+    let after_scheme = value.trim_start_matches(|letter: char| letter.is_ascii_alphabetic() || letter == '-');
+    let mut rest = after_scheme.strip_prefix(' ').unwrap_or(value);
     let mut has_reference = false;
     while !rest.is_empty() {
         let Some(after) = strip_reference(rest) else {
@@ -279,7 +346,8 @@ fn is_reference(value: &str) -> bool {
     has_reference
 }
 
-/// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${ampora:NAME}`, `${NAME}` or `$NAME`.
+/// Strips a leading reference: `${env:NAME}`, `${ampora:NAME}`, `${NAME}`, `$NAME`, or one to a file or a store of
+/// secrets, such as `${file:/path}`.
 ///
 /// A reference with a default (`:-`) does not count, because the default may be a secret.
 pub(super) fn strip_reference(text: &str) -> Option<&str> {
@@ -288,11 +356,14 @@ pub(super) fn strip_reference(text: &str) -> Option<&str> {
         let (inner, after) = braced.split_at(braced.find(['}', '$'])?);
         let after = after.strip_prefix('}')?;
         let name = inner.strip_prefix("env:").unwrap_or(inner);
-        let is_file = inner.strip_prefix("file:").is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
+        let is_stored = inner.split_once(':').is_some_and(|(scheme, path)| {
+            let is_store = ["file", "googlesecretmanager", "s3", "secretsmanager", "vault"].contains(&scheme);
+            is_store && !path.is_empty() && !path.contains(['{', '\n']) && (scheme == "file" || !path.contains(":-"))
+        });
         let is_group_variable = inner
             .strip_prefix("ampora:")
             .is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)));
-        return (is_variable_name(name) || is_file || is_group_variable).then_some(after);
+        return (is_variable_name(name) || is_stored || is_group_variable).then_some(after);
     }
     let end = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(rest.len());
     let (name, after) = rest.split_at(end);

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::certainty::{Candidate, Certainty};
 use super::{REPLACEMENT, Span};
 
 /// The way in which a span is replaced.
@@ -21,6 +22,14 @@ pub(super) enum EditKind {
 pub(super) struct Edit {
     pub(super) span: Span,
     pub(super) kind: EditKind,
+    pub(super) certainty: Certainty,
+}
+
+impl Edit {
+    /// Creates the edit that replaces a candidate as part of a longer text.
+    pub(super) fn part(text: &str, Candidate { span, evidence }: Candidate) -> Self {
+        Self { certainty: evidence.judge(&text[span.clone()]), span, kind: EditKind::Part }
+    }
 }
 
 /// Assigns a number to each distinct secret, so that texts can be compared without revealing the secrets.
@@ -33,7 +42,7 @@ pub struct SecretMarkers(BTreeMap<String, usize>);
 const MARKER_DELIMITERS: (char, char) = ('\u{e0f0}', '\u{e0f1}');
 
 impl SecretMarkers {
-    fn marker_for(&mut self, secret: &str) -> String {
+    pub(super) fn marker_for(&mut self, secret: &str) -> String {
         let next = self.0.len();
         let unquoted = secret.trim_matches(['"', '\'']).to_owned();
         let number = *self.0.entry(unquoted).or_insert(next);
@@ -62,27 +71,32 @@ pub fn marker_numbers(text: &str) -> impl Iterator<Item = &str> {
     after.filter_map(|part| part.split_once(MARKER_DELIMITERS.1).map(|(number, _)| number))
 }
 
-/// Applies edits, which may overlap and be in any order.
-pub(super) fn apply<'a>(text: &'a str, mut edits: Vec<Edit>, mut markers: Option<&mut SecretMarkers>) -> Cow<'a, str> {
-    edits.retain(|edit| !edit.span.is_empty() && !is_placeholder(text, &edit.span));
+/// Returns the edits that reach `threshold` and change something, in order and without overlaps.
+pub(super) fn select(text: &str, mut edits: Vec<Edit>, threshold: Certainty) -> Vec<Edit> {
+    edits.retain(|edit| edit.certainty >= threshold && !edit.span.is_empty() && !is_placeholder(text, &edit.span));
+    edits.sort_unstable_by_key(|edit| (edit.span.start, edit.span.end));
+    merge_overlapping(edits)
+}
+
+/// Applies the edits that [`select`] returned. `replacement` is given each secret and its certainty.
+pub(super) fn apply<'a, R: AsRef<str>>(
+    text: &'a str,
+    edits: Vec<Edit>,
+    mut replacement: impl FnMut(&str, Certainty) -> R,
+) -> Cow<'a, str> {
     if edits.is_empty() {
         return Cow::Borrowed(text);
     }
-    edits.sort_unstable_by_key(|edit| (edit.span.start, edit.span.end));
     let mut redacted = String::with_capacity(text.len());
     let mut at = 0;
-    for Edit { span, kind } in merge_overlapping(edits) {
+    for Edit { span, kind, certainty } in edits {
         redacted.push_str(&text[at..span.start]);
-        let replacement = match &mut markers {
-            Some(markers) => Cow::Owned(markers.marker_for(&text[span.clone()])),
-            None => Cow::Borrowed(REPLACEMENT),
-        };
+        at = span.end;
         match kind {
             EditKind::Remove => {}
-            EditKind::Part => redacted.push_str(&replacement),
-            EditKind::Scalar => redacted.extend(["\"", &replacement, "\""]),
+            EditKind::Part => redacted.push_str(replacement(&text[span], certainty).as_ref()),
+            EditKind::Scalar => redacted.extend(["\"", replacement(&text[span], certainty).as_ref(), "\""]),
         }
-        at = span.end;
     }
     redacted.push_str(&text[at..]);
     Cow::Owned(redacted)
@@ -104,6 +118,7 @@ fn merge_overlapping(edits: Vec<Edit>) -> Vec<Edit> {
             Some(last) if edit.span.start < last.span.end => {
                 last.span.end = last.span.end.max(edit.span.end);
                 last.kind = last.kind.max(edit.kind);
+                last.certainty = last.certainty.max(edit.certainty);
             }
             _ => merged.push(edit),
         }

@@ -1,6 +1,7 @@
 //! Finds secrets by their format: tokens of well-known services, webhook URLs, `user:password@host`
 //! without a scheme, and arguments such as `--password x`.
 
+use super::certainty::{Candidate, Evidence};
 use super::{ByteSet, Span, classify};
 
 /// Token prefixes of well-known services, with the minimum number of characters that follow.
@@ -46,7 +47,7 @@ const SLACK_PREFIX: &str = "xox";
 const TOKEN_BYTES_MIN: usize = 13;
 
 /// Finds tokens, webhook URLs and credentials in a byte range of a text.
-pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Span>) {
+pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Candidate>) {
     find_tokens(text, range, out);
     // Both webhook URLs and data source names contain a colon.
     if !present.contains(b':') {
@@ -58,7 +59,7 @@ pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Sp
     }
 }
 
-fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
+fn find_tokens(text: &str, range: &Span, out: &mut Vec<Candidate>) {
     let bytes = text.as_bytes();
     let is_token_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     let mut at = range.start;
@@ -74,7 +75,7 @@ fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
         };
         let is_slack = word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
         if len >= TOKEN_BYTES_MIN && (is_slack || PREFIXES.iter().any(has_prefix)) {
-            out.push(at..at + len);
+            out.push(Candidate::weak(at..at + len));
         }
         at += len;
     }
@@ -95,7 +96,7 @@ fn words<'a>(text: &'a str, range: &Span) -> impl Iterator<Item = Span> + use<'a
 }
 
 /// Finds the path of a webhook URL, which is secret because it is all that a client needs to call the webhook.
-fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
+fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Candidate>) {
     let address = &text[word.clone()];
     let Some(scheme_end) = address.contains('/').then(|| address.find("://")).flatten() else {
         return;
@@ -111,12 +112,12 @@ fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
     if let Some(slash) = address[host_start..].find('/') {
         let path_start = host_start + slash + 1;
         let end = path_start + address[path_start..].trim_end_matches([',', ';', ')', ']', '}']).len();
-        out.push(word.start + path_start..word.start + end);
+        out.push(Candidate::weak(word.start + path_start..word.start + end));
     }
 }
 
 /// Finds the password in a Go data source name such as `user:password@tcp(host)`.
-fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
+fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Candidate>) {
     let whole = &text[word.clone()];
     let (Some(colon), Some(at)) = (whole.find(':'), whole.rfind('@')) else {
         return;
@@ -130,12 +131,14 @@ fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
     }
     let password = colon + 1..at;
     if !classify::is_harmless(&whole[password.clone()]) {
-        out.push(word.start + password.start..word.start + password.end);
+        // Without a protocol or a port, the word may be `owner:ada@example.com`.
+        let evidence = Evidence::strong_if(host.contains(['(', ':']));
+        out.push(Candidate { span: word.start + password.start..word.start + password.end, evidence });
     }
 }
 
 /// Finds the argument after a flag such as `--password`.
-pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
+pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Candidate>) {
     // A flag starts with a dash that does not follow a letter or digit.
     let bytes = &text.as_bytes()[range.clone()];
     let may_start_flag = |[before, byte]: &[u8; 2]| *byte == b'-' && !before.is_ascii_alphanumeric();
@@ -143,7 +146,7 @@ pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
         return;
     }
     let is_punctuation = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');
-    let mut follows_flag = false;
+    let mut flag_evidence = None;
     for word in words(text, range) {
         let argument = &text[word.clone()];
         let start = word.end - argument.trim_start_matches(is_punctuation).len();
@@ -151,9 +154,16 @@ pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
         if bare.is_empty() {
             continue;
         }
-        if follows_flag && !classify::is_harmless(bare) {
-            out.push(start..start + bare.len());
+        if let Some(evidence) = flag_evidence
+            && !classify::is_harmless(bare)
+        {
+            out.push(Candidate { span: start..start + bare.len(), evidence });
         }
-        follows_flag = classify::is_secret_flag(bare);
+        flag_evidence = secret_flag_evidence(bare);
     }
+}
+
+/// Returns the evidence that the argument after this one is a secret, if this one is a flag such as `--password`.
+pub(super) fn secret_flag_evidence(argument: &str) -> Option<Evidence> {
+    classify::is_secret_flag(argument).then(|| Evidence::strong_if(classify::names_credential(argument)))
 }

@@ -1,4 +1,4 @@
-//! Redacts secrets in text and JSON by replacing byte spans, which preserves layout and comments.
+//! Finds secrets in text and JSON, and redacts them by replacing byte spans, which preserves layout and comments.
 //!
 //! YAML and JSON are redacted by structure: values of sensitive keys, header maps, and arguments
 //! after flags such as `--password`. All text, including comments, is also searched for patterns:
@@ -7,11 +7,16 @@
 //!
 //! When in doubt, a value is redacted, because an operator can request the raw text but a leak cannot be undone. A YAML
 //! document keeps its structure. References such as `${env:TOKEN}` are preserved.
+//!
+//! This is the only definition of a secret. Code that warns about secrets or changes files uses it too, but acts only on
+//! those that are [`Certainty::Likely`].
 
+mod certainty;
 mod classify;
 mod edit;
 mod formats;
 mod patterns;
+mod scope;
 mod syntaxes;
 #[cfg(test)]
 mod tests;
@@ -24,6 +29,8 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+pub use self::certainty::Certainty;
+use self::certainty::Evidence;
 use self::classify::Sensitivity;
 use self::edit::{Edit, EditKind};
 pub use self::edit::{SecretMarkers, marker_numbers, replace_markers};
@@ -54,27 +61,43 @@ impl ByteSet {
 /// Redacts a configuration body. Invalid UTF-8 becomes replacement characters.
 #[must_use]
 pub fn body(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    edit::apply(&text, find_edits(&text), None).into_owned()
+    replace_secrets(&String::from_utf8_lossy(bytes), Certainty::Possible, |_| REPLACEMENT)
+}
+
+/// Returns the byte ranges of the secrets in a configuration that reach `threshold`, in order.
+#[must_use]
+pub fn secrets(text: &str, threshold: Certainty) -> Vec<Range<usize>> {
+    let edits = edit::select(text, find_edits(text), threshold).into_iter();
+    edits.filter(|edit| edit.kind != EditKind::Remove).map(|edit| edit.span).collect()
+}
+
+/// Replaces the secrets in a configuration that reach `threshold`. A replacement must need no escape in YAML.
+#[must_use]
+pub fn replace_secrets(text: &str, threshold: Certainty, replacement: fn(Certainty) -> &'static str) -> String {
+    let edits = edit::select(text, find_edits(text), threshold);
+    edit::apply(text, edits, |_, certainty| replacement(certainty)).into_owned()
 }
 
 /// Replaces secrets with markers; equal secrets get the same marker. [`replace_markers`] converts the result
 /// for display.
 #[must_use]
 pub fn with_markers(text: &str, markers: &mut SecretMarkers) -> String {
-    edit::apply(text, find_edits(text), Some(markers)).into_owned()
+    let edits = edit::select(text, find_edits(text), Certainty::Possible);
+    edit::apply(text, edits, |secret, _| markers.marker_for(secret)).into_owned()
 }
 
 fn find_edits(text: &str) -> Vec<Edit> {
     if let Some(secrets) = yaml::scan(text) {
         return secrets.edits;
     }
-    let mut spans = Vec::new();
-    patterns::find_in_lines(text, &mut spans);
-    patterns::find_by_shape(text, 0..text.len(), &mut spans);
-    let edit =
-        |span: Span| Edit { kind: if is_entire_value(text, &span) { EditKind::Scalar } else { EditKind::Part }, span };
-    spans.into_iter().map(edit).collect()
+    let mut candidates = Vec::new();
+    patterns::find_in_lines(text, &mut candidates);
+    patterns::find_by_shape(text, 0..text.len(), &mut candidates);
+    let edits = candidates.into_iter().map(|candidate| {
+        let kind = if is_entire_value(text, &candidate.span) { EditKind::Scalar } else { EditKind::Part };
+        Edit { kind, ..Edit::part(text, candidate) }
+    });
+    edits.collect()
 }
 
 /// Returns whether a span is the entire value after a key or a list dash.
@@ -123,11 +146,11 @@ pub fn text(text: &str) -> Cow<'_, str> {
     if text.len() < 12 && text.bytes().all(is_bare) {
         return Cow::Borrowed(text);
     }
-    let mut spans = Vec::new();
-    patterns::find_by_shape(text, 0..text.len(), &mut spans);
-    patterns::find_in_pairs(text, 0..text.len(), &mut spans);
-    let part = |span| Edit { span, kind: EditKind::Part };
-    edit::apply(text, spans.into_iter().map(part).collect(), None)
+    let mut candidates = Vec::new();
+    patterns::find_by_shape(text, 0..text.len(), &mut candidates);
+    patterns::find_in_pairs(text, 0..text.len(), &mut candidates);
+    let edits = candidates.into_iter().map(|candidate| Edit::part(text, candidate)).collect();
+    edit::apply(text, edit::select(text, edits, Certainty::Possible), |_, _| REPLACEMENT)
 }
 
 /// Redacts a shared string, reusing it if nothing changes.
@@ -148,11 +171,16 @@ pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
     shared(value)
 }
 
-/// Returns whether the value of a named setting contains a secret.
+/// Returns whether a value in a place for a credential is the credential itself, rather than a reference or a blank.
 #[must_use]
-pub fn is_secret(name: &str, value: &str) -> bool {
-    let is_sensitive = classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value);
-    is_sensitive || matches!(text(value), Cow::Owned(_))
+pub fn is_plain_credential(value: &str) -> bool {
+    !classify::is_harmless(value) && Evidence::Strong.judge(value) == Certainty::Likely
+}
+
+/// Returns whether redaction changes a short text.
+#[must_use]
+pub fn hides_part_of(original: &str) -> bool {
+    matches!(text(original), Cow::Owned(_))
 }
 
 /// Returns whether a selector refers to labels with sensitive names. Both the selector's text and the set of agents

@@ -1,7 +1,9 @@
 //! Finds secrets in unstructured text: HTTP credentials, passwords in URLs, private keys,
 //! `key=value` pairs, and lines of unparsable documents.
 
+use super::certainty::{Candidate, Evidence};
 use super::classify::Sensitivity;
+use super::scope::SECTIONS;
 use super::{ByteSet, Span, classify, formats, syntaxes};
 
 /// Words that are not credentials when they follow `Bearer` or `Basic`, as in "basic authentication".
@@ -9,7 +11,7 @@ const PROSE_WORDS: [&str; 8] =
     ["auth", "authentication", "authorization", "credentials", "scheme", "token", "tokens", "usage"];
 
 /// Finds secrets that are recognizable by their shape alone, without the name of a setting.
-pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
+pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Candidate>) {
     let present = ByteSet::of(&text[range.clone()]);
     if present.contains(b' ') || present.contains(b'\t') {
         find_http_credentials(text, &range, out);
@@ -25,7 +27,7 @@ pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
-fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
+fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Candidate>) {
     let bytes = text.as_bytes();
     for scheme in ["bearer", "basic"] {
         let mut at = range.start;
@@ -48,8 +50,9 @@ fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
                 });
             let value = &text[start..stop];
             let word = value.trim_end_matches(['.', ':', ';', '}']).to_ascii_lowercase();
-            if !classify::is_harmless(value) && !PROSE_WORDS.contains(&&*word) && !value.starts_with('#') {
-                out.push(start..stop);
+            let is_prose = PROSE_WORDS.contains(&&*word) || value.starts_with('#');
+            if !is_prose && !classify::is_harmless(value) && !syntaxes::starts_with_regex(&text[start..range.end]) {
+                out.push(Candidate::weak(start..stop));
             }
             at = stop.max(end);
         }
@@ -62,21 +65,23 @@ fn prefix_len(text: &str, predicate: impl Fn(char) -> bool) -> usize {
 }
 
 /// Finds credentials in URLs such as `scheme://user:password@host`.
-fn find_url_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
+fn find_url_credentials(text: &str, range: &Span, out: &mut Vec<Candidate>) {
     let mut from = range.start;
     while let Some(offset) = text[from..range.end].find("://") {
         let start = from + offset + 3;
         let end = start + user_info_and_host_len(&text[start..range.end]);
-        if let Some(at) = text[start..end].rfind('@') {
+        if let Some(at) = text[start..end].rfind('@')
+            && !syntaxes::starts_with_regex(&text[start..range.end])
+        {
             let user_info = &text[start..start + at];
             if let Some(colon) = colon_outside_references(user_info) {
                 let password = start + colon + 1..start + at;
                 if !classify::is_harmless(&text[password.clone()]) {
-                    out.push(password);
+                    out.push(Candidate::strong(password));
                 }
             } else if !is_user_name(&text[..from + offset], user_info) {
                 // Some services expect a token in place of the user name.
-                out.push(start..start + at);
+                out.push(Candidate::weak(start..start + at));
             }
         }
         from = end;
@@ -142,7 +147,7 @@ fn colon_outside_references(text: &str) -> Option<usize> {
 }
 
 /// Finds PEM private keys. An unterminated block extends to the end of the range.
-fn find_private_keys(text: &str, range: &Span, out: &mut Vec<Span>) {
+fn find_private_keys(text: &str, range: &Span, out: &mut Vec<Candidate>) {
     const BEGIN: &str = "-----BEGIN ";
     let mut from = range.start;
     while let Some(offset) = text[from..range.end].find(BEGIN) {
@@ -158,13 +163,13 @@ fn find_private_keys(text: &str, range: &Span, out: &mut Vec<Span>) {
             let closing = tail.find("-----").map_or(tail.len(), |close| close + 5);
             from + end + "-----END ".len() + closing
         });
-        out.push(start..end);
+        out.push(Candidate::strong(start..end));
         from = end;
     }
 }
 
 /// Finds the values of sensitive keys in `key=value`, `key: value` and `--key value`.
-pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Span>) {
+pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Candidate>) {
     formats::find_flag_values(text, &range, out);
     let bytes = text.as_bytes();
     let mut at = range.start;
@@ -182,7 +187,12 @@ pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Span>) {
         let (before, key) = key_before(text, range.start, at - 1);
         let is_in_map = before.trim_end_matches([' ', '"', '\'', '\\']).ends_with(['{', '[', ',']);
         let may_be_prose = separator == b':' && !is_in_map;
-        if !classify::is_sensitive_in_text(key, may_be_prose) {
+        if !classify::is_sensitive_in_text(key, may_be_prose) || ends_with_component_type(before) {
+            continue;
+        }
+        // The colon in `${secretsmanager:name}` ends a scheme.
+        let reference = before.strip_suffix("${").map(|outside| &text[range.start + outside.len()..range.end]);
+        if reference.and_then(classify::strip_reference).is_some() {
             continue;
         }
         if at > line_end {
@@ -191,9 +201,20 @@ pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Span>) {
         }
         if let Some(value) = value_after(text, at, content_end, separator == b':') {
             at = value.end.max(at);
-            out.push(value);
+            let indent = before.trim_end_matches([' ', '\t', '-']);
+            let is_setting = !may_be_prose || indent.is_empty() || indent.ends_with('\n');
+            let evidence = Evidence::strong_if(is_setting && classify::names_credential(key));
+            out.push(Candidate { span: value, evidence });
         }
     }
+}
+
+/// Returns whether a text ends like `processors::transform/`, so that a name that a user chose follows. Collectors begin
+/// their errors with such paths.
+fn ends_with_component_type(text: &str) -> bool {
+    let is_type_char = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let path = text.strip_suffix('/').and_then(|rest| rest.trim_end_matches(is_type_char).strip_suffix("::"));
+    path.is_some_and(|path| SECTIONS.iter().any(|section| path.ends_with(section)))
 }
 
 /// Finds the key that ends at the offset `separator`. Returns the text before the key, and the key without any quotes.
@@ -210,7 +231,7 @@ fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
 fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Option<Span> {
     let rest = &text[from..line_end];
     let start = from + rest.len() - rest.trim_start_matches([' ', '\t', '\\']).len();
-    if text[start..line_end].starts_with(classify::PLACEHOLDER_PREFIX) {
+    if text[start..line_end].starts_with(classify::PLACEHOLDER_PREFIX) || syntaxes::starts_with_regex(rest) {
         return None;
     }
     let first = text[start..line_end].chars().next()?;
@@ -255,7 +276,7 @@ fn closing_quote(text: &str, quote: char) -> Option<usize> {
 
 /// Finds secrets in an unparsable document: key-value pairs, and lines indented under a sensitive
 /// key.
-pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
+pub(super) fn find_in_lines(text: &str, out: &mut Vec<Candidate>) {
     // Prose, as in most comments, has no separator, quote or dash, and therefore no keys or flags.
     let is_prose = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b' ' | b'\n' | b'#' | b'.' | b',');
     if text.bytes().all(is_prose) {
@@ -282,7 +303,7 @@ pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
         }
         let key = body.split([':', '=']).next().unwrap_or_default();
         let key = key.trim().trim_matches(['"', '\'']);
-        let is_headers = classify::is_headers(key);
+        let is_headers = classify::is_headers(key) || classify::is_single_header(key) && body.ends_with(':');
         let sensitivity = classify::sensitivity(key);
         let has_separator = body.len() > key.len();
         let opens_block = has_separator && (is_headers || sensitivity == Sensitivity::Deep);
@@ -300,7 +321,7 @@ pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
 const PAIR_DISTANCE_MAX: usize = 2;
 
 /// Finds the values of pairs such as `name: API_TOKEN`, `value: …`, in either order.
-fn find_name_value_pairs(text: &str, out: &mut Vec<Span>) {
+fn find_name_value_pairs(text: &str, out: &mut Vec<Candidate>) {
     let mut lines: Vec<(&str, Span)> = Vec::new();
     let mut at = 0;
     for line in text.split_inclusive('\n') {
@@ -317,7 +338,7 @@ fn find_name_value_pairs(text: &str, out: &mut Vec<Span>) {
         }
         let near = row.saturating_sub(PAIR_DISTANCE_MAX)..lines.len().min(row + PAIR_DISTANCE_MAX + 1);
         let values = lines[near].iter().filter(|(key, _)| *key == "value");
-        out.extend(values.map(|(_, span)| span.clone()));
+        out.extend(values.map(|(_, span)| Candidate::weak(span.clone())));
     }
 }
 
@@ -334,13 +355,13 @@ impl IndentedBlock {
     }
 
     /// Redacts the value of a header line. Other lines are redacted entirely, because a secret can look like a key.
-    fn redact_line(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
+    fn redact_line(self, body: &str, body_at: usize, out: &mut Vec<Candidate>) {
         let value = value_of(body);
-        if classify::is_harmless(&body[value.clone()]) {
+        if classify::is_harmless(body[value.clone()].trim_matches(['"', '\''])) {
             return;
         }
         let from = if self.is_headers { value.start } else { 0 };
-        out.push(body_at + from..body_at + body.len());
+        out.push(Candidate::weak(body_at + from..body_at + body.len()));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests that secrets are always redacted and other text is unchanged.
 
+mod certainty;
 mod formats;
 
 use proptest::prelude::*;

@@ -7,26 +7,16 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
-use super::classify::Sensitivity;
+use super::certainty::{Candidate, Certainty, Evidence};
 use super::edit::{Edit, EditKind};
-use super::{REPLACEMENT, Span, classify, patterns};
+use super::scope::SecretScope;
+use super::{REPLACEMENT, Span, classify, formats, patterns};
 
 /// The result of scanning a document.
 pub(super) struct YamlSecrets {
     pub(super) edits: Vec<Edit>,
     /// The byte offset of the first placeholder that stands in for a secret.
     pub(super) placeholder_offset: Option<usize>,
-}
-
-/// The reasons, if any, to redact the scalars of a collection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct SecretScope {
-    /// Inside a key whose nested values are all secret.
-    deep: bool,
-    /// Inside a key whose string or list of strings is secret.
-    shallow: bool,
-    /// Inside a key that holds headers.
-    headers: bool,
 }
 
 /// The position and style of a scalar.
@@ -55,14 +45,14 @@ impl ScalarSpan {
         }
     }
 
-    /// Returns whether `part` can be replaced without breaking the scalar's syntax.
-    fn can_replace(&self, text: &str, part: &Span) -> bool {
+    /// Returns the offset from which parts can be replaced without breaking the scalar's syntax, if there is one.
+    fn replaceable_from(&self, text: &str) -> Option<usize> {
         let inside = &text[self.unquoted()];
         match self.style {
-            ScalarStyle::Plain => !self.in_flow && part.start > self.span.start,
-            ScalarStyle::SingleQuoted => !inside.contains('\''),
-            ScalarStyle::DoubleQuoted => !inside.contains('\\'),
-            ScalarStyle::Literal | ScalarStyle::Folded => true,
+            ScalarStyle::Plain => (!self.in_flow).then_some(self.span.start + 1),
+            ScalarStyle::SingleQuoted => (!inside.contains('\'')).then_some(0),
+            ScalarStyle::DoubleQuoted => (!inside.contains('\\')).then_some(0),
+            ScalarStyle::Literal | ScalarStyle::Folded => Some(0),
         }
     }
 }
@@ -77,18 +67,16 @@ struct OpenCollection {
     key: Option<String>,
     /// In a map, whether the next node is a value rather than a key.
     expects_value: bool,
-    /// Whether a sibling such as `name: API_TOKEN` marks `value` as secret.
-    has_secret_name: bool,
+    /// The evidence of a sibling such as `name: API_TOKEN`, which marks `value` as secret.
+    secret_name: Option<Evidence>,
     /// The indexes of the leaves that are stored under the key `value`.
     values: Vec<Range<usize>>,
-    /// Whether this collection is the value of a sensitive key, as in `key: {inline: …}`.
-    wraps_secret: bool,
-    /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
+    /// Whether `key` is an attribute name, as a sibling such as `action: insert` or a list in a processor shows.
     key_is_attribute_name: bool,
     /// The scalars under the key `key`. They are redacted unless they turn out to be attribute names.
-    keys: Vec<ScalarSpan>,
-    /// In a list, whether the previous item was a flag such as `--password`.
-    after_flag: bool,
+    keys: Vec<(ScalarSpan, Certainty)>,
+    /// In a list, the evidence of the previous item if that was a flag such as `--password`.
+    after_flag: Option<Evidence>,
     /// The id of the collection's YAML anchor, or 0 if it has none.
     anchor: usize,
     /// The number of leaves before this collection.
@@ -106,7 +94,7 @@ struct SecretScanner {
     /// The indexes of the leaves that each YAML anchor covers.
     anchors: BTreeMap<usize, Range<usize>>,
     /// Leaves that turned out to be secret after they were read. The ranges may overlap.
-    deferred: Vec<Range<usize>>,
+    deferred: Vec<(Evidence, Range<usize>)>,
     edits: Vec<Edit>,
     placeholder_offset: Option<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
@@ -148,7 +136,7 @@ pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
         }
     }
     scanner.scan_comments(text, text.len());
-    scanner.redact_deferred();
+    scanner.redact_deferred(text);
     // Almost any text is valid YAML as a single scalar. Such text is redacted line by line instead.
     is_structured.then_some(YamlSecrets { edits: scanner.edits, placeholder_offset: scanner.placeholder_offset })
 }
@@ -161,22 +149,14 @@ fn trimmed(text: &str, span: Span) -> Span {
 
 impl SecretScanner {
     /// Returns the redaction scope of the next node, from its parents and its key.
-    fn scope(&self) -> SecretScope {
+    fn scope(&self, is_scalar: bool) -> SecretScope {
         let Some(parent) = self.collections.last() else {
             return SecretScope::default();
         };
-        let mut scope = parent.scope;
-        if let Some(key) = parent.key.as_deref().filter(|_| parent.expects_value) {
-            match classify::sensitivity(key) {
-                Sensitivity::Deep => scope.deep = true,
-                Sensitivity::Shallow => scope.shallow = true,
-                Sensitivity::None => {
-                    scope.shallow |= parent.wraps_secret && classify::is_representation(key);
-                }
-            }
-            scope.headers |= classify::is_headers(key);
+        match &parent.key {
+            Some(key) => parent.scope.of_value(key, is_scalar),
+            None => parent.scope.of_items(),
         }
-        scope
     }
 
     fn visit_scalar(&mut self, text: &str, value: &str, leaf: ScalarSpan, anchor: usize) {
@@ -187,49 +167,51 @@ impl SecretScanner {
             parent.key_is_attribute_name |= classify::implies_attribute_key(value);
             parent.key = Some(value.to_owned());
             parent.expects_value = true;
-            self.redact_embedded(text, value, &leaf);
+            self.redact_embedded(text, value, &leaf, Evidence::Weak);
             return;
         }
-        let scope = self.scope();
+        let scope = self.scope(true);
         let at = self.leaves.len();
         self.leaves.push(leaf.clone());
         if anchor != 0 {
             self.anchors.insert(anchor, at..at + 1);
         }
-        let is_always_secret = scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
+        let flag = self.follows_flag(value);
+        let is_always_secret = scope.deep || scope.headers && !self.is_about_header() || flag.is_some();
         let is_secret = is_always_secret || scope.shallow;
-        if is_secret && value.trim() == REPLACEMENT || has_placeholder(value) {
+        if is_secret && value.trim() == REPLACEMENT || has_placeholder(value, scope) {
             self.placeholder_offset.get_or_insert(leaf.span.start);
         }
-        if !is_secret || classify::is_harmless(value) {
-            self.track_pair(value, at);
-            self.redact_embedded(text, value, &leaf);
-        } else if let Some(parent) = self.collections.last_mut()
-            && !is_always_secret
-            && parent.key.as_deref() == Some("key")
-        {
-            parent.keys.push(leaf.clone());
-            self.track_pair(value, at);
-            self.redact_embedded(text, value, &leaf);
-        } else {
-            self.redact(&leaf);
+        self.track_pair(value, at);
+        // Even a value that is hidden as a whole is searched, because a part of it may be a secret with more certainty.
+        self.redact_embedded(text, value, &leaf, Evidence::strong_if(!scope.processing));
+        if is_secret && !classify::is_harmless(value) {
+            let certainty = flag.unwrap_or(scope.evidence).judge(value);
+            match self.collections.last_mut() {
+                Some(parent) if !is_always_secret && parent.key.as_deref() == Some("key") => {
+                    parent.keys.push((leaf, certainty));
+                }
+                Some(_) | None => self.redact(&leaf, certainty),
+            }
         }
         self.finish_node();
     }
 
-    /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`. Also records whether the item
-    /// is such a flag itself.
-    fn follows_flag(&mut self, value: &str) -> bool {
-        let Some(parent) = self.collections.last_mut().filter(|parent| !parent.is_map) else {
-            return false;
-        };
-        std::mem::replace(&mut parent.after_flag, classify::is_secret_flag(value))
+    /// Returns the evidence of the sensitive flag that a list item follows, as in `["--password", "x"]`. Also records
+    /// whether the item is such a flag itself.
+    fn follows_flag(&mut self, value: &str) -> Option<Evidence> {
+        let parent = self.collections.last_mut().filter(|parent| !parent.is_map)?;
+        std::mem::replace(&mut parent.after_flag, formats::secret_flag_evidence(value))
     }
 
-    /// Returns whether the scalar is a header name in a list like `headers: [{key: X, value: Y}]`.
-    fn is_header_name(&self) -> bool {
+    /// Returns whether the scalar is the name or the source of a header in a list like `headers: [{key: X, value: Y}]`.
+    fn is_about_header(&self) -> bool {
         self.collections.last().is_some_and(|parent| {
-            parent.in_sequence && matches!(parent.key.as_deref(), Some("key" | "name" | "action"))
+            parent.in_sequence
+                && matches!(
+                    parent.key.as_deref(),
+                    Some("key" | "name" | "action" | "from_attribute" | "from_context" | "value_file")
+                )
         })
     }
 
@@ -239,45 +221,46 @@ impl SecretScanner {
             return;
         };
         match parent.key.as_deref() {
-            Some("name" | "key" | "field") => {
-                parent.has_secret_name |= classify::holds_secret(value);
+            Some("name" | "key" | "field" | "header") if classify::holds_secret(value) => {
+                // A processor that sets such an attribute usually overwrites it with a mask.
+                let may_be_mask = parent.scope.processing && !parent.scope.headers;
+                let evidence = Evidence::strong_if(classify::names_credential(value) && !may_be_mask);
+                parent.secret_name = parent.secret_name.max(Some(evidence));
             }
-            Some("value") if !classify::is_harmless(value) => parent.values.push(leaf..leaf + 1),
+            Some("value" | "default_value") => parent.values.push(leaf..leaf + 1),
             Some(_) | None => {}
         }
     }
 
-    fn redact(&mut self, leaf: &ScalarSpan) {
+    fn redact(&mut self, leaf: &ScalarSpan, certainty: Certainty) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
-        self.edits
-            .push(Edit { span: leaf.span.clone(), kind: if is_block { EditKind::Part } else { EditKind::Scalar } });
+        let kind = if is_block { EditKind::Part } else { EditKind::Scalar };
+        self.edits.push(Edit { span: leaf.span.clone(), kind, certainty });
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = leaf.tag.clone() {
-            let kind = EditKind::Remove;
-            self.edits.push(Edit { span, kind });
+            self.edits.push(Edit { span, kind: EditKind::Remove, certainty });
         }
     }
 
-    /// Redacts secrets inside a scalar, which may be an embedded document.
-    fn redact_embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
+    /// Redacts secrets inside a scalar, which may be an embedded document. No secret gets more than `evidence_max`.
+    fn redact_embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan, evidence_max: Evidence) {
         let inside = leaf.unquoted();
         let source = &text[inside.clone()];
         // Escapes hide line breaks and quotes from the patterns.
-        let is_escaped = leaf.style == ScalarStyle::DoubleQuoted && source.contains('\\');
-        if is_escaped && !find_secrets(value).is_empty() {
-            self.redact(leaf);
+        if leaf.style == ScalarStyle::DoubleQuoted
+            && source.contains('\\')
+            && let Some(certainty) = find_edits(value, 0, evidence_max).iter().map(|edit| edit.certainty).max()
+        {
+            self.redact(leaf, certainty);
             return;
         }
-        let mut parts = find_secrets(source);
-        for part in &mut parts {
-            *part = part.start + inside.start..part.end + inside.start;
-        }
-        let first = parts.iter().min_by_key(|part| part.start);
-        if first.is_none_or(|part| leaf.can_replace(text, part)) {
-            let kind = EditKind::Part;
-            self.edits.extend(parts.into_iter().map(|span| Edit { span, kind }));
-        } else {
-            self.redact(leaf);
+        let replaceable_from = leaf.replaceable_from(text);
+        for edit in find_edits(source, inside.start, evidence_max) {
+            if replaceable_from.is_some_and(|from| edit.span.start >= from) {
+                self.edits.push(edit);
+            } else {
+                self.redact(leaf, edit.certainty);
+            }
         }
     }
 
@@ -290,30 +273,26 @@ impl SecretScanner {
         let mut parts = Vec::new();
         patterns::find_in_lines(&comments, &mut parts);
         patterns::find_by_shape(&comments, 0..comments.len(), &mut parts);
-        let from = self.gap_start;
-        self.edits.extend(
-            parts.into_iter().map(|part| Edit { span: part.start + from..part.end + from, kind: EditKind::Part }),
-        );
+        // Comments are full of examples.
+        self.edits.extend(to_edits(&comments, parts, self.gap_start, Evidence::Weak));
     }
 
     fn open(&mut self, is_map: bool, in_flow: bool, anchor: usize) {
-        let mut scope = self.scope();
-        let wraps_secret = scope.shallow;
-        scope.shallow &= !is_map;
+        let scope = self.scope(false);
         let parent = self.collections.last();
+        let in_sequence = parent.is_some_and(|parent| !parent.is_map);
         self.collections.push(OpenCollection {
             scope,
             is_map,
             in_flow: in_flow || parent.is_some_and(|parent| parent.in_flow),
-            in_sequence: parent.is_some_and(|parent| !parent.is_map),
+            in_sequence,
             key: None,
             expects_value: false,
-            has_secret_name: false,
+            secret_name: None,
             values: Vec::new(),
-            wraps_secret,
-            key_is_attribute_name: false,
+            key_is_attribute_name: in_sequence && scope.processing && !scope.is_secret(),
             keys: Vec::new(),
-            after_flag: false,
+            after_flag: None,
             anchor,
             leaves_before: self.leaves.len(),
         });
@@ -326,22 +305,22 @@ impl SecretScanner {
         if closed.anchor != 0 {
             self.anchors.insert(closed.anchor, closed.leaves_before..self.leaves.len());
         }
-        if closed.has_secret_name {
-            self.deferred.extend(closed.values);
+        if let Some(evidence) = closed.secret_name {
+            self.deferred.extend(closed.values.into_iter().map(|leaves| (evidence, leaves)));
         }
-        for leaf in closed.keys.iter().filter(|_| !closed.key_is_attribute_name) {
-            self.redact(leaf);
+        for (leaf, certainty) in closed.keys.iter().filter(|_| !closed.key_is_attribute_name) {
+            self.redact(leaf, *certainty);
         }
         self.finish_node();
     }
 
     /// Handles an alias. If it is used as a secret, the value at its anchor is redacted.
     fn visit_alias(&mut self, anchor: usize) {
-        let scope = self.scope();
+        let scope = self.scope(false);
         let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
         // An alias has no text of its own, so it is never a flag.
-        if self.follows_flag("") || scope != SecretScope::default() {
-            self.deferred.push(leaves);
+        if let Some(evidence) = self.follows_flag("").or(scope.is_secret().then_some(scope.evidence)) {
+            self.deferred.push((evidence, leaves));
         } else if let Some(parent) = self.collections.last_mut()
             && parent.key.as_deref() == Some("value")
         {
@@ -350,17 +329,22 @@ impl SecretScanner {
         self.finish_node();
     }
 
-    /// Redacts each deferred leaf once, regardless of how many aliases refer to it.
-    fn redact_deferred(&mut self) {
-        let mut ranges = std::mem::take(&mut self.deferred);
-        ranges.sort_unstable_by_key(|range| range.start);
+    /// Redacts each deferred leaf once for each kind of evidence, regardless of how many aliases refer to it.
+    fn redact_deferred(&mut self, text: &str) {
+        let mut deferred = std::mem::take(&mut self.deferred);
+        deferred.sort_unstable_by_key(|(evidence, range)| (*evidence, range.start));
         let leaves = std::mem::take(&mut self.leaves);
-        let mut redacted_until = 0;
-        for range in ranges {
-            for leaf in leaves.get(range.start.max(redacted_until)..range.end).unwrap_or_default() {
-                self.redact(leaf);
+        for ranges in deferred.chunk_by(|first, second| first.0 == second.0) {
+            let mut redacted_until = 0;
+            for (evidence, range) in ranges {
+                for leaf in leaves.get(range.start.max(redacted_until)..range.end).unwrap_or_default() {
+                    let value = &text[leaf.unquoted()];
+                    if !classify::is_harmless(value) {
+                        self.redact(leaf, evidence.judge(value));
+                    }
+                }
+                redacted_until = redacted_until.max(range.end);
             }
-            redacted_until = redacted_until.max(range.end);
         }
     }
 
@@ -375,26 +359,36 @@ impl SecretScanner {
     }
 }
 
-/// Finds secrets in the text of one scalar.
-fn find_secrets(text: &str) -> Vec<Span> {
-    let mut spans = Vec::new();
+/// Finds secrets in the text of one scalar, which starts at `offset` in the document.
+fn find_edits(text: &str, offset: usize, evidence_max: Evidence) -> Vec<Edit> {
+    let mut candidates = Vec::new();
     if text.contains('\n') {
-        patterns::find_in_lines(text, &mut spans);
+        patterns::find_in_lines(text, &mut candidates);
     } else {
-        patterns::find_in_pairs(text, 0..text.len(), &mut spans);
+        patterns::find_in_pairs(text, 0..text.len(), &mut candidates);
     }
-    patterns::find_by_shape(text, 0..text.len(), &mut spans);
-    spans.retain(|span| !span.is_empty());
-    spans
+    patterns::find_by_shape(text, 0..text.len(), &mut candidates);
+    to_edits(text, candidates, offset, evidence_max)
+}
+
+/// Converts the candidates in a text that starts at `offset` in the document.
+fn to_edits(text: &str, candidates: Vec<Candidate>, offset: usize, evidence_max: Evidence) -> Vec<Edit> {
+    let candidates = candidates.into_iter().filter(|candidate| !candidate.span.is_empty());
+    let edits = candidates.map(|Candidate { span, evidence }| Edit {
+        span: span.start + offset..span.end + offset,
+        ..Edit::part(text, Candidate { span, evidence: evidence.min(evidence_max) })
+    });
+    edits.collect()
 }
 
 /// Returns whether a value has the placeholder in a URL, a flag or HTTP credentials.
-fn has_placeholder(value: &str) -> bool {
+fn has_placeholder(value: &str, scope: SecretScope) -> bool {
     let schemes = ["Bearer ", "Basic "];
     let mut credentials = schemes.iter().filter_map(|scheme| value.strip_prefix(scheme));
     let is_url_or_flag = ["http://", "https://", "--"].iter().any(|start| value.starts_with(start));
     is_url_or_flag && value.contains(REPLACEMENT)
-        || value.contains("[REDACTED]@")
+        // A processor may mask e-mail addresses like this.
+        || value.contains("[REDACTED]@") && !scope.processing
         || credentials.any(|rest| rest == REPLACEMENT)
 }
 

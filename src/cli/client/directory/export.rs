@@ -1,14 +1,17 @@
 //! `ampora export`: writes all groups and the newest version of each configuration to a directory for
 //! `ampora apply`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use ampora_collector::secrets::plain_secret_variables;
+use ampora_proto::config::{File, Files};
 use ampora_rest::configurations::{FileWithBody, LIST_CONFIGURATIONS, SHOW_VERSION, VersionQuery};
 use ampora_rest::groups::{Group, LIST_GROUPS};
-use ampora_view::redact;
+use ampora_view::redact::{self, Certainty};
 use serde::Serialize;
 use serde_json::json;
 
@@ -83,11 +86,32 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
         newest_versions.insert(name, version.version);
     }
     for group in &groups {
-        export.add_group(group, &newest_versions)?;
+        let path = export.add_group(group, &newest_versions)?;
+        for name in secret_variables(context, group).await? {
+            warn(&path, &format!("the variable {name} seems to be a secret: use ${{env:NAME}} before you commit it"));
+        }
     }
     let result =
         ExportResult { configurations: newest_versions.len(), groups: groups.len(), ..export.write(args.force)? };
     context.show(&result.into(), RESULT)
+}
+
+/// Returns the names of the group's variables that hold secrets for the version that the group is assigned.
+async fn secret_variables(context: &CommandContext, group: &Group) -> Result<BTreeSet<Arc<str>>, ClientError> {
+    let Some(assigned) = group.configuration.as_ref().filter(|_| !group.variables.is_empty()) else {
+        return Ok(BTreeSet::new());
+    };
+    // Redaction would hide references such as that in `password: a${ampora:b}`.
+    let raw = VersionQuery { raw: Some(true), hash: None };
+    let call = SHOW_VERSION.at([&*assigned.name, &assigned.version.to_string()]).query(&raw);
+    let files = context.client.call(call).await?.body.files;
+    let files = files.iter().map(|file| File {
+        name: file.name.clone(),
+        content_type: file.content_type.clone(),
+        body: file_bytes(file).into(),
+    });
+    let files = Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))?;
+    Ok(plain_secret_variables(&files, &group.variables))
 }
 
 impl Export<'_> {
@@ -129,8 +153,9 @@ impl Export<'_> {
         layout::collect_unique(paths).map(drop)
     }
 
-    /// Adds a group's file to the desired files. `newest_versions` has the newest version number of each configuration.
-    fn add_group(&mut self, group: &Group, newest_versions: &BTreeMap<String, u32>) -> Result<(), ClientError> {
+    /// Adds a group's file to the desired files, and returns its path. `newest_versions` has the newest version number of
+    /// each configuration.
+    fn add_group(&mut self, group: &Group, newest_versions: &BTreeMap<String, u32>) -> Result<PathBuf, ClientError> {
         let name = self.validated_name(&group.name)?;
         let existing = self.existing.groups.get(&name);
         let path = existing.cloned().unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
@@ -154,8 +179,8 @@ impl Export<'_> {
         } else {
             yaml_serde::to_string(&file).map_err(|error| invalid(&path, error))?.into_bytes()
         };
-        self.desired.insert(path, bytes);
-        Ok(())
+        self.desired.insert(path.clone(), bytes);
+        Ok(path)
     }
 
     /// Fails if an existing file is reached through a symlink. Two configurations or groups could then share the file,
@@ -190,7 +215,7 @@ impl Export<'_> {
         }
         for (path, bytes) in &self.desired {
             replace_file(path, bytes).map_err(write_error(path))?;
-            if redact::body(bytes) != String::from_utf8_lossy(bytes) {
+            if !redact::secrets(&String::from_utf8_lossy(bytes), Certainty::Likely).is_empty() {
                 warn(path, "seems to contain a secret: use ${env:NAME} before you commit it");
             }
         }

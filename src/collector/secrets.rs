@@ -1,0 +1,73 @@
+//! Finds the variables from which a configuration takes secrets. [`redact`] defines a secret.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_proto::config::Files;
+use ampora_raft::records::Variables;
+use ampora_view::redact::{self, Certainty};
+
+use crate::variables;
+
+/// Returns the names of the variables that the files use where a secret of at least the certainty `threshold` stands.
+/// If the files cannot be rendered, these are all variables.
+#[must_use]
+pub fn secret_variables(files: &Files, values: &Variables, threshold: Certainty) -> BTreeSet<Arc<str>> {
+    // The files are rendered with a unique marker in each value. Only the letters and digits of the value stay, because
+    // YAML would read `#abc` or `&abc` as a comment or an anchor.
+    let marker = |index| format!("marker{index}z");
+    let marked_values = values.iter().enumerate().map(|(index, (name, value))| {
+        (Arc::clone(name), (value.replace(|letter: char| !letter.is_ascii_alphanumeric(), "") + &marker(index)).into())
+    });
+    let Ok(marked_files) = variables::render(files, &marked_values.collect()) else {
+        return values.keys().cloned().collect();
+    };
+    let mut secrets = String::new();
+    for file in &marked_files {
+        let text = String::from_utf8_lossy(&file.body);
+        secrets.extend(redact::secrets(&text, threshold).into_iter().map(|span| &text[span]));
+    }
+    let names = values.keys().enumerate().filter(|(index, _)| secrets.contains(&marker(*index)));
+    names.map(|(_, name)| Arc::clone(name)).collect()
+}
+
+/// Returns the names of the variables whose values are likely secrets in plain text, given their use in the files.
+#[must_use]
+pub fn plain_secret_variables(files: &Files, values: &Variables) -> BTreeSet<Arc<str>> {
+    let mut pending: Vec<_> = secret_variables(files, values, Certainty::Likely).into_iter().collect();
+    let mut names = BTreeSet::new();
+    // A variable can take its value from others.
+    while let Some(name) = pending.pop() {
+        if let Some(value) = values.get(&name)
+            && names.insert(name)
+        {
+            pending.extend(variables::references(value.as_bytes()).map(|(_, name)| Arc::from(name)));
+        }
+    }
+    names.retain(|name| values.get(name).is_some_and(|value| redact::is_plain_credential(value)));
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_proto::config::File;
+
+    use super::*;
+
+    #[test]
+    fn a_variable_is_a_plain_secret_if_it_is_used_as_one_and_holds_no_reference() {
+        let body = "password: ${ampora:db}\ntoken: ${ampora:env}\nsecret: ${ampora:outer}\nsite: ${ampora:site}\n\
+                    headers:\n  tenant: ${ampora:site}\n  team: ${ampora:random}\n";
+        let files = Files::new(vec![File { name: String::new(), content_type: String::new(), body: body.into() }]);
+        let values = [
+            ("db", "#hunter22"),
+            ("env", "${env:TOKEN}"),
+            ("inner", "hunter22"),
+            ("outer", "${ampora:inner}"),
+            ("random", "4f9a1c7e0b3d5a2f8c6e1d9b"),
+            ("site", "oslo"),
+        ];
+        let names = plain_secret_variables(&files.unwrap(), &values.map(|(k, v)| (k.into(), v.into())).into());
+        assert_eq!(names.iter().map(|name| &**name).collect::<Vec<_>>(), ["db", "inner", "random"]);
+    }
+}
