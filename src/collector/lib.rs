@@ -1,5 +1,6 @@
 //! Parses, checks, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
 
+mod address;
 pub mod adopt;
 pub mod check;
 pub mod components;

@@ -1,8 +1,11 @@
 //! Adoption: turns an agent's effective configuration into one that can be assigned to other agents.
 //!
-//! The input is redacted first, so the result reveals nothing that the viewer role cannot already read.
+//! The secrets of the input are replaced first, so no later step can reveal one. A draft either has the meaning of the
+//! original, or has a warning or a gap that says where it may differ.
 
 mod defaults;
+mod host;
+mod secrets;
 mod setting;
 mod supervisor;
 #[cfg(test)]
@@ -11,7 +14,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_view::redact::{self, REPLACEMENT};
+use ampora_view::redact::{self, Certainty};
 
 use self::setting::SettingValue;
 use super::check::SourceFile;
@@ -38,11 +41,25 @@ pub struct Adoption {
     /// Settings that are known to be lost. The files do not work like the original until an operator adds these
     /// settings.
     pub gaps: Vec<String>,
+    /// Whether the files may contain values that redaction hides.
+    pub shows_hidden_values: bool,
+}
+
+/// The form in which an agent reports a collector's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReportForm {
+    /// With the settings and references that the user wrote.
+    AsWritten,
+    /// As the collector has decoded it: with its references resolved and its defaults filled in.
+    Decoded,
 }
 
 /// Converts the files that an agent reports into files that can be assigned to agents.
+///
+/// Secrets of at least the certainty `threshold` become environment variables. With [`Certainty::Possible`], the result
+/// reveals nothing that redaction hides.
 #[must_use]
-pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
+pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels, threshold: Certainty) -> Adoption {
     let mut adoption = Adoption::default();
     let find_file = |name| files.iter().find(|file| file.name == name);
     // A collector reports its parsed configuration in the unnamed file. If it also reports the raw file, use that.
@@ -53,7 +70,10 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
             ("", Some(raw)) => raw,
             _ => file,
         };
-        let (name, text) = (redact::text(file.name), redact::body(source.body));
+        let (name, original) = (redact::text(file.name), String::from_utf8_lossy(source.body));
+        adoption.shows_hidden_values |=
+            redact::secrets(&original, threshold) != redact::secrets(&original, Certainty::Possible);
+        let text = secrets::mark(&original, threshold);
         if std::str::from_utf8(source.body).is_err() {
             adoption.gaps.push(format!("the file {name:?} is not text"));
         }
@@ -64,16 +84,26 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
                 adoption
                     .warnings
                     .push(format!("the file {name:?} is not in the form that collectors report, so it is copied"));
-                adoption.replace_secrets(&text, &[&format!("file {}", index + 1)])
+                adoption.replace_marks(&text, &[&format!("file {}", index + 1)])
             }
         };
-        adoption.files.push((index, text));
+        // Marks remain in keys, and beyond the limit of the list of secrets.
+        let unmarked = secrets::unmark(&text);
+        if unmarked != text || redact::placeholder_line(&unmarked).is_some() {
+            adoption.gaps.push(format!("the file {name:?} has secrets that no variable replaces"));
+        }
+        adoption.files.push((index, unmarked));
     }
-    if adoption.secrets.len() == LIST_LEN_MAX {
-        adoption.gaps.push(format!("only the first {LIST_LEN_MAX} secrets are replaced"));
+    for list in [&mut adoption.warnings, &mut adoption.gaps] {
+        if list.len() > LIST_LEN_MAX {
+            list.truncate(LIST_LEN_MAX - 1);
+            list.push("the list is too long to be shown in full".to_owned());
+        }
     }
-    adoption.warnings.truncate(LIST_LEN_MAX);
-    adoption.gaps.truncate(LIST_LEN_MAX);
+    // Paths may contain marks.
+    for text in adoption.warnings.iter_mut().chain(&mut adoption.gaps).chain(adoption.secrets.values_mut()) {
+        *text = secrets::unmark(text);
+    }
     adoption
 }
 
@@ -92,11 +122,12 @@ impl Adoption {
         let are_defaults_filled_in = !is_raw
             && extension_has(&["capabilities", "reports_effective_config"])
             && sections.iter().all(|section| root.get(&[section]).is_some());
+        let form = if are_defaults_filled_in { ReportForm::Decoded } else { ReportForm::AsWritten };
         if let Some(extension) = &extension {
             supervisor::remove_telemetry(&mut root, extension, labels);
         }
-        if are_defaults_filled_in {
-            defaults::undo_report_changes(&mut root, self);
+        if form == ReportForm::Decoded {
+            defaults::undo_report_changes(&mut root, labels, self);
         }
         for path in [&["service", "telemetry"][..], &["service"], &[]] {
             if let Some(entries) = root.map_mut(path) {
@@ -106,7 +137,11 @@ impl Adoption {
         if root.get(&["service", "pipelines"]).is_none() {
             self.gaps.push("the collector reports no pipelines".to_owned());
         }
-        self.replace_nested_secrets(&mut root, &[]);
+        if extension_has(&["ppid"]) {
+            self.warnings.extend(supervisor::own_telemetry_warnings(&root));
+        }
+        self.warnings.extend(host::warnings(&mut root, form, labels));
+        self.replace_nested_secrets(&mut root);
         let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
         entries.sort_by_key(|(key, _)| sections.iter().position(|section| section == key).unwrap_or(sections.len()));
         let mut text = String::new();
@@ -115,58 +150,4 @@ impl Adoption {
         }
         text
     }
-
-    fn replace_nested_secrets(&mut self, setting: &mut SettingValue, path: &[&str]) {
-        match setting {
-            SettingValue::Null => {}
-            SettingValue::Plain(text) | SettingValue::Quoted(text) => *text = self.replace_secrets(text, path),
-            SettingValue::List(items) => {
-                for item in items {
-                    // Headers are reported as a list of names and values. Add the name to the path, so that the
-                    // variable is named after the header.
-                    let name = item.get(&["name"]).and_then(SettingValue::text);
-                    let name: Option<String> = name.map(|name| name.chars().take(64).collect());
-                    self.replace_nested_secrets(item, &[path, name.as_deref().as_slice()].concat());
-                }
-            }
-            SettingValue::Map(entries) => {
-                for (key, value) in entries {
-                    if key.contains(REPLACEMENT) {
-                        self.gaps.push(format!("the key {key:?} contains a secret"));
-                    }
-                    self.replace_nested_secrets(value, &[path, &[key]].concat());
-                }
-            }
-        }
-    }
-
-    /// Replaces each redaction placeholder with a new environment variable that is named after its setting.
-    fn replace_secrets(&mut self, text: &str, path: &[&str]) -> String {
-        // Replace only as many placeholders as the list of secrets has room for.
-        let mut parts = text.splitn(LIST_LEN_MAX - self.secrets.len() + 1, REPLACEMENT);
-        let mut result = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let base_name = variable_name(path);
-            let (mut name, mut number) = (base_name.clone(), 1);
-            while self.secrets.contains_key(&name) {
-                number += 1;
-                name = format!("{base_name}_{number}");
-            }
-            result.extend(["${env:", &name, "}", part]);
-            self.secrets.insert(name, path.join("::"));
-        }
-        result
-    }
-}
-
-/// Derives the name of an environment variable from the path of a setting, such as `OTLP_HEADERS_API_KEY` from
-/// `exporters::otlp::headers::api-key`.
-fn variable_name(path: &[&str]) -> String {
-    let path = path.strip_suffix(&["value"]).unwrap_or(path).iter().skip(1);
-    let words = path.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));
-    let mut words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    if !words.first().is_some_and(|word| word.starts_with(char::is_alphabetic)) {
-        words.insert(0, "secret");
-    }
-    words.join("_").to_ascii_uppercase()
 }

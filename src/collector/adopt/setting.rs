@@ -10,6 +10,8 @@ use crate::tree::{self, YamlNode, YamlValue};
 const DEPTH_MAX: usize = 24;
 /// The maximum length of a key. YAML limits the length of keys that are written as `key: value`.
 const KEY_BYTES_MAX: usize = 1000;
+/// The number of characters of a list item's name that become part of a path.
+const NAME_CHARS_MAX: usize = 64;
 
 /// The entries of a map.
 pub(super) type SettingEntries = BTreeMap<String, SettingValue>;
@@ -83,6 +85,28 @@ impl SettingValue {
         match path {
             [] => Some(entries),
             [key, rest @ ..] => entries.get_mut(*key)?.map_mut(rest),
+        }
+    }
+
+    /// Calls `visit` with each scalar that is not null, and with the keys above it, which start with `path`.
+    ///
+    /// Headers and attributes are reported as lists of names and values. Such a name counts as a key.
+    pub(super) fn visit_texts(&mut self, path: &[&str], visit: &mut impl FnMut(&[&str], &mut String)) {
+        match self {
+            Self::Null => {}
+            Self::Plain(text) | Self::Quoted(text) => visit(path, text),
+            Self::List(items) => {
+                for item in items {
+                    let name = item.get(&["name"]).and_then(SettingValue::text);
+                    let name: Option<String> = name.map(|name| name.chars().take(NAME_CHARS_MAX).collect());
+                    item.visit_texts(&[path, name.as_deref().as_slice()].concat(), visit);
+                }
+            }
+            Self::Map(entries) => {
+                for (key, value) in entries {
+                    value.visit_texts(&[path, &[key]].concat(), visit);
+                }
+            }
         }
     }
 

@@ -1,8 +1,10 @@
 //! Removes the parts that tie a configuration to one agent: its OpAMP connection and its identity.
 
-use super::RedactedLabels;
+use ampora_view::redact;
+
 use super::defaults::{self, DEFAULTS};
 use super::setting::{SettingEntries, SettingValue};
+use super::{RedactedLabels, secrets};
 
 /// The attributes that the OpAMP extension detects automatically.
 const DETECTED_ATTRIBUTES: [&str; 7] =
@@ -16,7 +18,7 @@ fn is_opamp(id: &str) -> bool {
 /// Removes the OpAMP extension and returns its settings.
 ///
 /// In an assigned configuration, these settings would override the supervisor's and disconnect the collector from it.
-/// Only `reports_raw_config` is kept.
+/// Even `reports_raw_config` cannot stay, because the extension is not valid without its server.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions") {
         enabled_ids.retain(|id| !id.text().is_some_and(is_opamp));
@@ -25,9 +27,6 @@ pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     let (_, extension) = extensions.iter().find(|(id, _)| is_opamp(id))?;
     let extension = extension.clone();
     extensions.retain(|id, _| !is_opamp(id));
-    if extension.is_true(&["reports_raw_config"]) {
-        extensions.insert("opamp".to_owned(), SettingValue::map_with_flag("reports_raw_config", true));
-    }
     Some(extension)
 }
 
@@ -37,7 +36,8 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
     // contain the attributes that the configuration sets, so only the detected attributes count.
     let labels_include_resource = extension.is_true(&["agent_description", "include_resource_attributes"]);
     let is_added_by_supervisor = |name: &str, value: &SettingValue| {
-        let equals_label = labels.get(name).is_some_and(|label| value.text() == Some(label));
+        let redacted = value.text().map(|text| redact::labelled(name, &secrets::unmark(text).into()));
+        let equals_label = redacted.is_some() && labels.get(name) == redacted.as_ref();
         let is_custom_service_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
         name == INSTANCE_ID
@@ -59,6 +59,24 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
     if let Some(supervisor_settings) = DEFAULTS.get(&["supervisor"]) {
         defaults::remove_matching(root, supervisor_settings);
     }
+}
+
+/// Returns a warning for each destination of the collector's own telemetry that has the form in which a supervisor adds
+/// one at the request of a server. A user's destination can look the same, so it is not removed.
+pub(super) fn own_telemetry_warnings(root: &SettingValue) -> impl Iterator<Item = String> {
+    let lists =
+        [("logs", "processors", "batch"), ("metrics", "readers", "periodic"), ("traces", "processors", "batch")];
+    lists.into_iter().filter_map(|(signal, list, kind)| {
+        let Some(SettingValue::List(items)) = root.get(&["service", "telemetry", signal, list]) else {
+            return None;
+        };
+        let mut protocols = items.iter().filter_map(|item| item.get(&[kind, "exporter", "otlp", "protocol"])?.text());
+        protocols.any(|protocol| protocol == "http/protobuf").then(|| {
+            format!(
+                "the setting service::telemetry::{signal}::{list} has a destination that the supervisor may have added"
+            )
+        })
+    })
 }
 
 /// Turns the supervisor's list of attributes into plain `name: value` entries.

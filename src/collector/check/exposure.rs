@@ -4,6 +4,7 @@ use super::findings::{Findings, shorten};
 use super::outline::Outline;
 use super::references::has_reference;
 use super::walk::walk;
+use crate::address::host;
 use crate::components::ComponentKind;
 use crate::tree::YamlNode;
 
@@ -68,17 +69,6 @@ fn check_connection(path: &[&str], settings: &YamlNode, findings: &mut Findings)
 
 fn is_set(settings: &YamlNode, path: &[&str]) -> bool {
     settings.at(path).is_some_and(|value| !value.is_null() && value.text() != Some(""))
-}
-
-/// Returns the host of an address or URL.
-fn host(endpoint: &str) -> &str {
-    let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest.trim_start_matches('/'));
-    let rest = rest.split(['/', '?']).next().unwrap_or(rest);
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
-    if let Some((address, _)) = rest.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        return address;
-    }
-    rest.rsplit_once(':').map_or(rest, |(host, _)| host)
 }
 
 /// Returns whether an address is a port on all interfaces. A URL is the address of a server that a component calls.

@@ -6,16 +6,16 @@ use ampora_base::tasks::heavy;
 use ampora_collector::adopt::adopt;
 use ampora_collector::check::SourceFile;
 use ampora_proto::config::{BODY_BYTES_MAX, FILES_MAX};
-use ampora_raft::records::AgentRecord;
+use ampora_raft::records::{AgentRecord, Role};
 use ampora_rest::agents::{AdoptedFile, Adoption};
-use ampora_view::redact;
+use ampora_view::redact::{self, Certainty};
 use axum::Json;
 use axum::extract::State;
 
-use super::{body_ref, body_unavailable, find_agent, not_reported};
+use super::{RawBody, body_ref, body_unavailable, find_agent, not_reported, raw_read_note};
 use crate::Api;
 use crate::http::backend::ReportedFile;
-use crate::http::extract::PathParams;
+use crate::http::extract::{PathParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
@@ -23,6 +23,7 @@ use crate::http::reject::read_error;
 pub(super) async fn adoption(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
+    reader: ReadRequest,
 ) -> Result<Json<Adoption>, Problem> {
     let record = find_agent(&api.backend.view(), &uid)?;
     let no_config_error = || not_reported("an effective configuration");
@@ -37,15 +38,23 @@ pub(super) async fn adoption(
         let detail = format!("the effective configuration exceeds {BODY_BYTES_MAX} bytes or {FILES_MAX} files");
         return Err(Problem::new(Code::LimitReached, detail));
     }
-    let adoption = heavy(move || draft(&record, &files)).await;
-    adoption.map(Json).map_err(|error| read_error(&error))
+    // An exact draft can show values that redaction hides, so the rules of a raw read apply to it.
+    let threshold = if reader.caller.role >= Role::Admin { Certainty::Likely } else { Certainty::Possible };
+    let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
+    let drafted = heavy(move || draft(&record, &files, threshold)).await;
+    let (adoption, shows_hidden_values) = drafted.map_err(|error| read_error(&error))?;
+    if shows_hidden_values {
+        reader.audit(&api, note).await?;
+    }
+    Ok(Json(adoption))
 }
 
-fn draft(record: &AgentRecord, reported: &[ReportedFile]) -> Adoption {
+/// Returns the draft, and whether it may show values that redaction hides.
+fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) -> (Adoption, bool) {
     let labels = record.description.labels.iter();
     let labels = labels.map(|label| (Arc::clone(&label.key), redact::labelled(&label.key, &label.value)));
     let sources: Vec<_> = reported.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
-    let adopted = adopt(&sources, &labels.collect());
+    let adopted = adopt(&sources, &labels.collect(), threshold);
     let files = adopted.files.into_iter().map(|(index, body)| {
         let file = &reported[index];
         let content_type = match &*file.content_type {
@@ -54,5 +63,7 @@ fn draft(record: &AgentRecord, reported: &[ReportedFile]) -> Adoption {
         };
         AdoptedFile { body, content_type, name: redact::shared(&file.name) }
     });
-    Adoption { files: files.collect(), gaps: adopted.gaps, secrets: adopted.secrets, warnings: adopted.warnings }
+    let adoption =
+        Adoption { files: files.collect(), gaps: adopted.gaps, secrets: adopted.secrets, warnings: adopted.warnings };
+    (adoption, adopted.shows_hidden_values)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::records::{self, AgentUpdate};
 use ampora_time::WallTime;
+use axum::http::Method;
 use serde_json::json;
 
 use crate::testing::TestApp;
@@ -76,4 +77,22 @@ async fn health_and_components_come_from_their_bodies() {
     assert_eq!(with_body["components"]["p"]["last_error"], "token=[REDACTED]");
     let with_body = app.get(&format!("/agents/{uid}/components")).await.ok(200);
     assert_eq!(with_body["components"], components);
+}
+
+#[tokio::test]
+async fn only_an_admin_adopts_doubtful_values_and_the_read_is_audited() {
+    let app = TestApp::new();
+    let uid = app.add_agent(1, &[]);
+    let read = async |role, path: &str| app.request(Method::GET, &format!("/api/v1{path}")).role(role).send().await;
+    let path = format!("/agents/{uid}/adoption");
+    for (role, text, expected, audit_records) in [
+        ("admin", "password: hunter2", r#"password: "${env:SECRET}""#, 0),
+        ("operator", "dsn: tcp://db:9000", r#"dsn: "${env:SECRET}""#, 0),
+        ("admin", "dsn: tcp://db:9000", "dsn: tcp://db:9000", 1),
+    ] {
+        app.report(uid, AgentUpdate { effective: Some(app.store_files(&[("", text)])), ..AgentUpdate::default() });
+        assert_eq!(read(role, &path).await.ok(200)["files"][0]["body"], expected);
+        let audit = read("admin", "/audit?action=agent.read_raw").await.ok(200);
+        assert_eq!(audit["items"].as_array().unwrap().len(), audit_records, "{role}: {text}");
+    }
 }

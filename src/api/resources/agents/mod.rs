@@ -94,7 +94,9 @@ fn routes() -> Vec<Route> {
         Route::new(SHOW_ADOPTION, VIEWER, adoption::adoption)
             .description(
                 "Stores nothing. Secrets become `${env:NAME}`. Known defaults of the collector, the \
-                 OpAMP extension and the identity of the agent are removed.",
+                 OpAMP extension and the identity of the agent are removed. For an admin, values that are hidden \
+                 elsewhere but are unlikely to be secrets stay, and such a read creates an audit record. For \
+                 other roles, they become variables too, with a warning.",
             )
             .returns(200, "The draft")
             .errors(&[
@@ -103,7 +105,8 @@ fn routes() -> Vec<Route> {
                 Code::InvalidParameter,
                 Code::LimitReached,
                 Code::NotReported,
-            ]),
+            ])
+            .with_proposal_errors(),
         Route::write(FORGET_AGENT, OPERATOR, forget::forget)
             .description("The agent must be disconnected. Its history is retained.")
             .returns(204, "The agent was forgotten")
