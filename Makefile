@@ -130,6 +130,7 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
+	tests/interop/build.sh collector-common
 	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants

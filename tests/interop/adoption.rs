@@ -1,6 +1,8 @@
 //! Tests `ampora agents adopt`, which stores a collector's effective configuration on the server. Sending the adopted
 //! configuration back to the collector must not change its effective configuration.
 
+mod nightly;
+
 use ampora_test_kit::TIMEOUT;
 use serde_json::{Value, json};
 

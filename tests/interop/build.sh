@@ -3,13 +3,14 @@
 # prints the directory that holds one program for each: the stock opampsupervisor and a small stock collector, and our
 # agents on the client libraries of Go, Node, Python and Java (clients/). A part that is current is left alone.
 # `build.sh --update` takes versions from go.mod and builder.yaml anew and writes the sums that belong to them;
-# `build.sh PART…` looks after these parts alone.
+# `build.sh PART…` looks after these parts alone. The parts of the nightly run are built only if they are named.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 readonly GO_MINOR_MIN=25 NODE_MIN=20 PYTHON_MINOR_MIN=10 JAVA_MIN=17
 readonly MAVEN_DEPENDENCY=org.apache.maven.plugins:maven-dependency-plugin:2.8
 readonly PARTS=(supervisor collector supervisor-0.149 collector-0.149 opamp-go-0.23.0 opamp-go-0.25.0 opamp-node opamp-python opamp-java yaml-reader schemathesis)
+readonly NIGHTLY_PARTS=(collector-common)
 here="$PWD/tests/interop"
 case "${CARGO_TARGET_DIR:-target}" in
 /*) cache="${CARGO_TARGET_DIR:-target}/interop" ;;
@@ -26,18 +27,35 @@ die() {
 # pinned PART: where the versions of a supervisor or collector are pinned. The newest has no version in its name.
 pinned() {
 	case "$1" in
-	*-*) echo "$here/v${1#*-}" ;;
+	*-[0-9]*) echo "$here/v${1#*-}" ;;
+	*-*) echo "$here/${1#*-}" ;;
 	*) echo "$here" ;;
 	esac
 }
 
-# Everything that decides what a part becomes.
+# builder PART: the module that pins the builder of a collector. A collector without one is of the newest version.
+builder() {
+	if [ -d "$(pinned "$1")/builder" ]; then echo "$(pinned "$1")/builder"; else echo "$here/builder"; fi
+}
+
+# recipe PART: the function that builds it
+recipe() {
+	case "$1" in
+	supervisor*) echo supervisor ;;
+	collector*) echo collector ;;
+	opamp-go-*) echo opamp_go ;;
+	yaml-reader | opamp-node | opamp-python | opamp-java | schemathesis) echo "${1//-/_}" ;;
+	*) die "there is no part $1: ${PARTS[*]} ${NIGHTLY_PARTS[*]}" ;;
+	esac
+}
+
+# Everything that decides what a part becomes. Of this script, that is the part's recipe and the functions that recipes share.
 inputs() {
-	cat "$here/build.sh"
+	declare -f "$(recipe "$1")" need_go compile python empty starts
 	case "$1" in
 	supervisor*) cat "$(pinned "$1")"/supervisor/go.{mod,sum} ;;
 	collector*)
-		cat "$(pinned "$1")"/{builder,collector}/go.{mod,sum} "$(pinned "$1")/collector/builder.yaml"
+		cat "$(builder "$1")"/go.{mod,sum} "$(pinned "$1")"/collector/{go.mod,go.sum,builder.yaml}
 		cat "$here/otelcol-quiet.sh"
 		;;
 	opamp-go-*) cat "$here/clients/opamp-go/main.go" "$here/clients/opamp-go/v${1#opamp-go-}"/go.{mod,sum} ;;
@@ -84,7 +102,7 @@ collector() {
 	pinned="$(pinned "$1")"
 	place="$(place "$1")"
 	need_go
-	cd "$pinned/builder"
+	cd "$(builder "$1")"
 	compile "${place}builder" go.opentelemetry.io/collector/cmd/builder
 	empty "$1"
 	"$bin/${place}builder" --config "$pinned/collector/builder.yaml" --skip-get-modules --skip-compilation >"$generated/builder.log" 2>&1 ||
@@ -104,11 +122,11 @@ collector() {
 
 # One main.go, compiled with each version in a module of its own.
 opamp_go() {
-	local pinned="$here/clients/opamp-go/v$1"
+	local pinned="$here/clients/opamp-go/v${1#opamp-go-}"
 	need_go
-	empty "opamp-go-$1"
+	empty "$1"
 	cp "$here/clients/opamp-go/main.go" "$pinned"/go.{mod,sum} .
-	compile "opamp-go-$1" .
+	compile "$1" .
 	[ "$mode" = readonly ] || cp go.{mod,sum} "$pinned"
 }
 
@@ -186,7 +204,7 @@ starts() {
 	mv "$bin/$1.new" "$bin/$1"
 }
 
-# place PART: the directory below that of the programs for a version beside the newest, with its slash
+# place PART: the directory below that of the programs for a supervisor or collector beside the usual one, with its slash
 place() {
 	case "$1" in
 	*-*) echo "${1#*-}/" ;;
@@ -203,23 +221,14 @@ program() {
 }
 
 part() {
-	local stamp="$cache/$1.stamp"
+	local recipe stamp="$cache/$1.stamp"
+	recipe="$(recipe "$1")"
 	[ "$mode" = readonly ] && [ -x "$(program "$1")" ] &&
 		[ "$(cat "$stamp" 2>/dev/null)" = "$(inputs "$1" | sha256sum)" ] && return
 	local begun=$SECONDS
 	rm -f "$stamp"
 	say "building $1 in $cache (minutes for the collector the first time)"
-	case "$1" in
-	supervisor*) (supervisor "$1") ;;
-	collector*) (collector "$1") ;;
-	opamp-go-*) (opamp_go "${1#opamp-go-}") ;;
-	yaml-reader) (yaml_reader) ;;
-	opamp-node) (opamp_node) ;;
-	opamp-python) (opamp_python) ;;
-	opamp-java) (opamp_java) ;;
-	schemathesis) (schemathesis) ;;
-	*) die "there is no part $1: ${PARTS[*]}" ;;
-	esac
+	("$recipe" "$1")
 	inputs "$1" | sha256sum >"$stamp"
 	say "built $1 in $((SECONDS - begun)) s"
 }
@@ -229,6 +238,7 @@ main() {
 	if [ "${1:-}" = --update ]; then
 		mode=mod
 		shift
+		[ $# -gt 0 ] || set -- "${PARTS[@]}" "${NIGHTLY_PARTS[@]}"
 	fi
 	[ $# -gt 0 ] || set -- "${PARTS[@]}"
 	mkdir -p "$bin"

@@ -44,13 +44,17 @@ pub(crate) enum CollectorVersion {
     Newest,
     /// Version 0.149, which is still in use.
     V0149,
+    /// The newest version with a collector that has many common components. Only nightly tests may use it, because
+    /// it takes minutes to build.
+    Common,
 }
 
 impl CollectorVersion {
     /// Builds the supervisor or the collector if it is outdated. Returns the directory of the programs.
-    fn build(self, part: &str) -> PathBuf {
+    pub(crate) fn build(self, part: &str) -> PathBuf {
         match self {
-            Self::Newest => build(part),
+            Self::Common if part == "collector" => build("collector-common").join("common"),
+            Self::Newest | Self::Common => build(part),
             Self::V0149 => build(&format!("{part}-0.149")).join("0.149"),
         }
     }
@@ -58,7 +62,7 @@ impl CollectorVersion {
     /// Returns the version that the collector reports.
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::Newest => "0.164.0",
+            Self::Newest | Self::Common => "0.164.0",
             Self::V0149 => "0.149.0",
         }
     }
@@ -67,7 +71,7 @@ impl CollectorVersion {
     /// with this setting. From 0.163 on, it refuses to start if the setting is present.
     fn capabilities(self) -> &'static str {
         match self {
-            Self::Newest => "",
+            Self::Newest | Self::Common => "",
             Self::V0149 => "  reports_remote_config: true\n",
         }
     }
