@@ -30,8 +30,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// Options of the measurement.
 #[derive(Debug, Args)]
 pub(crate) struct EventLoad {
-    /// Number of streams. Each receives all events
-    #[arg(long, default_value_t = 1_000)]
+    /// Number of streams, at most the 900 that one token may open. Each receives all events
+    #[arg(long, default_value_t = 900)]
     subscribers: usize,
     /// Number of agents. Each is changed once
     #[arg(long, default_value_t = 5_000)]

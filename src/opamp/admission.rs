@@ -68,12 +68,18 @@ impl Admission {
             self.open_connections += 1;
             return Ok(());
         }
+        Err(self.refuse(now, random))
+    }
+
+    /// Records that a client is refused, and chooses its retry delay with the random number `random`.
+    pub(super) fn refuse(&mut self, now: BootTime, random: u64) -> Overloaded {
+        self.refill(now);
         self.backlog += CONNECTION_COST;
         let rate = u64::from(self.rate_per_second);
         // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
         let wait_ms = 1000 + random % (spread_ms + 1);
-        Err(Overloaded { retry_after_seconds: wait_ms.div_ceil(1000) })
+        Overloaded { retry_after_seconds: wait_ms.div_ceil(1000) }
     }
 
     /// Takes one TLS handshake from the budget for refused clients. Returns `false` if that budget is exhausted.
@@ -102,7 +108,7 @@ impl Admission {
         is_allowed
     }
 
-    /// Refunds the rate budget of an admitted connection that failed to authenticate.
+    /// Refunds the rate budget of an admitted connection whose request was refused.
     pub(super) fn refund(&mut self) {
         let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
         self.accept_budget = (self.accept_budget + CONNECTION_COST).min(burst);

@@ -1,138 +1,229 @@
 //! A node-wide memory budget for large incoming messages.
 //!
-//! A message above [`LARGE_BYTES`] reserves its size until it is answered. If the budget is
-//! exhausted, the message waits and may time out. A reservation grows as its message arrives, so
-//! partially received messages could hold the whole budget and all wait for more. To prevent this deadlock, one
-//! message at a time may exceed the budget.
+//! A message above [`LARGE_BYTES`] holds a reservation until it is answered. The reservation grows as the message
+//! arrives, and comes from a *pool* of which no consumer gets more than its share. A message that does not fit waits,
+//! and may time out.
+//!
+//! Partial messages could fill a share and all wait for more. To prevent this deadlock, a part of the budget is set aside
+//! as *lanes*, each of which fits a message of the maximum size. A consumer gets one lane at a time, for its oldest
+//! waiting message, so a consumer that stalls cannot keep the messages of the others from completing.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_util::sync::PollSemaphore;
+use ampora_base::net::limits::{Consumer, Shares};
+use parking_lot::Mutex;
 
 /// The size above which a message counts against the budget. The memory for smaller messages is bounded by the number
-/// of connections.
-const LARGE_BYTES: u64 = 64 * 1024;
+/// of connections and polls.
+pub(super) const LARGE_BYTES: usize = 64 * 1024;
 
-/// The budget is counted in KiB, so that even large sizes fit in the `u32` permit count of a semaphore.
-const UNIT_BYTES: u64 = 1024;
+/// The minimum budget of a node. It is raised if necessary to fit the lanes and one more message of the maximum size.
+const BUDGET_BYTES_MIN: usize = 256 * 1024 * 1024;
 
-/// The minimum budget of a node. It is raised if necessary to fit four messages of the maximum size.
-const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
+/// A consumer's share of the pool.
+const POOL_PERCENT: usize = 90;
+
+/// The number of lanes, and thus of consumers that would have to stall together to stop all large messages.
+const LANES: usize = 4;
+
+/// The number of refusals after which a release stops looking for a message that fits. It exceeds [`LANES`], so a free
+/// lane is always handed on.
+const REFUSALS_MAX: usize = 64;
 
 /// The memory budget shared by all large messages.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryBudget {
-    units: Arc<Semaphore>,
-    /// The single permit that lets a partially received message exceed the budget.
-    overdraft: Arc<Semaphore>,
-    total_units: u32,
+    ledger: Arc<Mutex<Ledger>>,
 }
 
 impl MemoryBudget {
     /// Creates a budget for messages of at most `message_bytes_max`.
     pub(super) fn new(message_bytes_max: usize) -> Self {
-        let largest = u64::try_from(message_bytes_max).unwrap_or(u64::MAX);
-        let bytes = largest.saturating_mul(4).max(BUDGET_BYTES_MIN);
-        let total_units = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX >> 4);
-        let permits = usize::try_from(total_units).unwrap_or(Semaphore::MAX_PERMITS);
-        Self { units: Arc::new(Semaphore::new(permits)), overdraft: Arc::new(Semaphore::new(1)), total_units }
+        let pool_bytes =
+            BUDGET_BYTES_MIN.saturating_sub(message_bytes_max.saturating_mul(LANES)).max(message_bytes_max);
+        let ledger = Ledger {
+            pool: Shares::new(pool_bytes, POOL_PERCENT),
+            lanes: Shares::new(LANES, 100 / LANES),
+            message_bytes_max,
+            last_ticket: 0,
+            grants: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            turns: VecDeque::new(),
+        };
+        Self { ledger: Arc::new(Mutex::new(ledger)) }
     }
 
-    /// Creates an empty reservation for a new message.
-    pub(super) fn reservation(&self) -> Reservation {
-        Reservation {
-            budget: PollSemaphore::new(self.units.clone()),
-            overdraft: PollSemaphore::new(self.overdraft.clone()),
-            overdraft_permit: None,
-            total_units: self.total_units,
-            held_permit: None,
+    /// Creates an empty reservation for the messages of a consumer, one at a time.
+    pub(super) fn reservation(&self, consumer: Consumer) -> Reservation {
+        Reservation { budget: self.clone(), consumer, ticket: None, covered_bytes: LARGE_BYTES }
+    }
+}
+
+/// Identifies a large message. Older messages have lower numbers.
+type Ticket = u64;
+
+/// The part of the budget that one message holds.
+#[derive(Clone, Copy, Debug)]
+enum Grant {
+    /// This many bytes of the pool.
+    Pool(usize),
+    Lane,
+}
+
+#[derive(Debug)]
+struct Ledger {
+    pool: Shares,
+    lanes: Shares,
+    message_bytes_max: usize,
+    last_ticket: Ticket,
+    grants: BTreeMap<Ticket, Grant>,
+    /// The waiting messages of each consumer in `turns`, with the size that they ask for.
+    waiting: BTreeMap<Consumer, BTreeMap<Ticket, (usize, Waker)>>,
+    /// The order in which consumers are offered released memory.
+    turns: VecDeque<Consumer>,
+}
+
+impl Ledger {
+    /// Returns the size up to which a message may grow without asking again.
+    fn covered_bytes(&self, ticket: Ticket) -> usize {
+        match self.grants.get(&ticket) {
+            None => LARGE_BYTES,
+            Some(Grant::Pool(bytes)) => *bytes,
+            Some(Grant::Lane) => usize::MAX,
+        }
+    }
+
+    fn pool_bytes(&self, ticket: Ticket) -> usize {
+        if let Some(Grant::Pool(bytes)) = self.grants.get(&ticket) { *bytes } else { 0 }
+    }
+
+    /// Raises the grant of a message to `bytes`, or moves the message to a lane. Returns `false` if neither is possible.
+    fn grow(&mut self, consumer: &Consumer, ticket: Ticket, bytes: usize) -> bool {
+        let held = self.pool_bytes(ticket);
+        let grant = if self.pool.take(consumer, bytes.saturating_sub(held)) {
+            Grant::Pool(bytes.max(held))
+        } else if self.lanes.take(consumer, 1) {
+            self.pool.give_back(consumer, held);
+            Grant::Lane
+        } else {
+            return false;
+        };
+        self.grants.insert(ticket, grant);
+        true
+    }
+
+    /// Grows the grant of a message, unless an older message of the consumer is waiting. Otherwise queues the message.
+    fn grow_or_queue(&mut self, consumer: &Consumer, ticket: Ticket, bytes: usize, waker: &Waker) {
+        let oldest = self.waiting.get(consumer).and_then(BTreeMap::first_key_value);
+        if oldest.is_none_or(|(oldest, _)| ticket < *oldest) && self.grow(consumer, ticket, bytes) {
+            return;
+        }
+        let queue = self.waiting.entry(consumer.clone()).or_insert_with(|| {
+            self.turns.push_back(consumer.clone());
+            BTreeMap::new()
+        });
+        queue.insert(ticket, (bytes, waker.clone()));
+    }
+
+    fn release(&mut self, consumer: &Consumer, ticket: Ticket) {
+        if let Some(queue) = self.waiting.get_mut(consumer) {
+            queue.remove(&ticket);
+        }
+        match self.grants.remove(&ticket) {
+            Some(Grant::Pool(bytes)) => self.pool.give_back(consumer, bytes),
+            Some(Grant::Lane) => self.lanes.give_back(consumer, 1),
+            None => {}
+        }
+        self.serve_waiting();
+    }
+
+    /// Offers free memory to the oldest waiting message of each consumer in turn.
+    fn serve_waiting(&mut self) {
+        let mut refusals = 0;
+        while refusals < self.turns.len().min(REFUSALS_MAX)
+            && let Some(consumer) = self.turns.pop_front()
+        {
+            let mut queue = self.waiting.remove(&consumer).unwrap_or_default();
+            let Some(oldest) = queue.first_entry() else {
+                continue;
+            };
+            if self.grow(&consumer, *oldest.key(), oldest.get().0) {
+                oldest.remove().1.wake();
+                refusals = 0;
+            } else {
+                refusals += 1;
+            }
+            self.waiting.insert(consumer.clone(), queue);
+            self.turns.push_back(consumer);
         }
     }
 }
 
-/// One message's share of the budget.
+/// One message's part of the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Reservation {
-    budget: PollSemaphore,
-    overdraft: PollSemaphore,
-    overdraft_permit: Option<OwnedSemaphorePermit>,
-    total_units: u32,
-    held_permit: Option<OwnedSemaphorePermit>,
+    budget: MemoryBudget,
+    consumer: Consumer,
+    /// Set once the message is large.
+    ticket: Option<Ticket>,
+    /// A copy of [`Ledger::covered_bytes`], so that most reads take no lock.
+    covered_bytes: usize,
 }
 
 impl Reservation {
-    /// Polls until a message of `bytes` fits into the budget.
-    pub(super) fn poll_reserve(&mut self, bytes: u64, cx: &mut Context<'_>) -> Poll<()> {
-        if bytes <= LARGE_BYTES {
+    /// Polls until the message may occupy `bytes`. The reservation grows to the next power of two, as buffers do.
+    pub(super) fn poll_reserve(&mut self, bytes: usize, cx: &Context<'_>) -> Poll<()> {
+        if bytes <= self.covered_bytes {
             return Poll::Ready(());
         }
-        let wanted_units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).min(self.total_units);
-        let reserved_units =
-            self.held_permit.as_ref().map_or(0, |permit| u32::try_from(permit.num_permits()).unwrap_or(u32::MAX));
-        if wanted_units <= reserved_units || self.overdraft_permit.is_some() {
-            return Poll::Ready(());
+        let mut ledger = self.budget.ledger.lock();
+        let ticket = *self.ticket.get_or_insert_with(|| {
+            ledger.last_ticket += 1;
+            ledger.last_ticket
+        });
+        if ledger.covered_bytes(ticket) < bytes {
+            let rounded = bytes.checked_next_power_of_two().unwrap_or(bytes).min(ledger.message_bytes_max);
+            ledger.grow_or_queue(&self.consumer, ticket, rounded.max(bytes), cx.waker());
         }
-        // The semaphores are never closed.
-        match self.budget.poll_acquire_many(cx, wanted_units - reserved_units) {
-            Poll::Ready(Some(more)) => match &mut self.held_permit {
-                Some(permit) => permit.merge(more),
-                None => self.held_permit = Some(more),
-            },
-            Poll::Ready(None) => {}
-            // A message that holds nothing yet blocks no other message, so it does not need the overdraft.
-            Poll::Pending if self.held_permit.is_none() => return Poll::Pending,
-            Poll::Pending => self.overdraft_permit = ready!(self.overdraft.poll_acquire(cx)),
-        }
-        Poll::Ready(())
+        self.covered_bytes = ledger.covered_bytes(ticket);
+        if bytes <= self.covered_bytes { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Waits until a message of `bytes` fits.
-    pub(super) async fn reserve(&mut self, bytes: u64) {
+    /// Waits until the message may occupy `bytes`.
+    pub(super) async fn reserve(&mut self, bytes: usize) {
         std::future::poll_fn(|cx| self.poll_reserve(bytes, cx)).await;
+    }
+
+    /// Returns the part of the pool that a complete message of `bytes` does not need.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        let Some(ticket) = self.ticket.filter(|_| bytes > LARGE_BYTES) else {
+            return self.release();
+        };
+        let mut ledger = self.budget.ledger.lock();
+        if let Some(spare) = ledger.pool_bytes(ticket).checked_sub(bytes) {
+            ledger.pool.give_back(&self.consumer, spare);
+            ledger.grants.insert(ticket, Grant::Pool(bytes));
+            ledger.serve_waiting();
+            self.covered_bytes = bytes;
+        }
+    }
+
+    /// Releases the memory of the message. The reservation can then be used for the next one.
+    pub(super) fn release(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.budget.ledger.lock().release(&self.consumer, ticket);
+            self.covered_bytes = LARGE_BYTES;
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn partial_messages_do_not_deadlock() {
-        let budget = MemoryBudget::new(64 * 1024 * 1024);
-        let mut reservations: Vec<_> = (0..8).map(|_| budget.reservation()).collect();
-        for reservation in &mut reservations {
-            reservation.reserve(32 * 1024 * 1024).await;
-        }
-        // The budget is exhausted, and every message needs more.
-        let mut growing = futures_util::stream::FuturesUnordered::new();
-        for mut reservation in reservations {
-            growing.push(async move {
-                reservation.reserve(64 * 1024 * 1024).await;
-            });
-        }
-        let all_granted = async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
-        tokio::time::timeout(Duration::from_secs(5), all_granted).await.unwrap();
-        assert_eq!(budget.units.available_permits(), 256 * 1024);
-    }
-
-    #[tokio::test]
-    async fn large_messages_wait_for_each_other_and_small_ones_do_not() {
-        let budget = MemoryBudget::new(64 * 1024 * 1024);
-        let mut whole_budget = budget.reservation();
-        whole_budget.reserve(256 * 1024 * 1024).await;
-        let mut small = budget.reservation();
-        small.reserve(LARGE_BYTES).await;
-        let mut large = budget.reservation();
-        let attempt = tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
-        assert!(attempt.await.is_err());
-        drop(whole_budget);
-        large.reserve(LARGE_BYTES + 1).await;
-        large.reserve(10 * 1024 * 1024).await;
-        let held_permit = large.held_permit.as_ref().map(OwnedSemaphorePermit::num_permits);
-        assert_eq!(held_permit, Some(10 * 1024), "a growing message reserves only its latest size");
-    }
-}
+pub(super) mod tests;

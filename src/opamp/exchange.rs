@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ampora_base::net::limits::Consumer;
 use bytes::Bytes;
 use http::HeaderMap;
 
@@ -20,6 +21,13 @@ pub struct ClientInfo {
     pub connection: u64,
     /// The token ID returned by [`AgentHandler::authenticate`]; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
+}
+
+impl ClientInfo {
+    /// Returns the party that is charged for the client's use of shared limits.
+    pub(super) fn consumer(&self) -> Consumer {
+        self.token.clone().map_or_else(|| Consumer::Network(self.client.into()), Consumer::Token)
+    }
 }
 
 /// The reason why authentication failed.

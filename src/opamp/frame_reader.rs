@@ -13,13 +13,16 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::poll_proceed;
 
-use super::budget::{MemoryBudget, Reservation};
+use super::budget::Reservation;
 
 /// The maximum number of bytes per read from a socket.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
 /// The maximum size of a frame header: 2 fixed bytes, 8 for the length and 4 for the mask.
 const HEADER_BYTES_MAX: usize = 14;
+
+/// The maximum payload of a control frame (RFC 6455 §5.5).
+const CONTROL_BYTES_MAX: u64 = 125;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SCRATCH_BYTES]);
@@ -30,8 +33,15 @@ thread_local! {
 enum FramePosition {
     /// Inside the header: the bytes read so far and their number.
     Header([u8; HEADER_BYTES_MAX], usize),
-    /// Inside the payload: the number of remaining bytes.
-    Payload(u64),
+    /// Inside the payload.
+    Payload {
+        remaining_bytes: u64,
+        /// Whether the frame is a control frame, such as a ping, and therefore not part of a message.
+        is_control: bool,
+    },
+    /// After the header of a control frame that is too large. The library would notice only after it has buffered the
+    /// payload, so every further read fails.
+    OversizedControl,
 }
 
 const FRAME_START: FramePosition = FramePosition::Header([0; HEADER_BYTES_MAX], 0);
@@ -40,39 +50,37 @@ const FRAME_START: FramePosition = FramePosition::Header([0; HEADER_BYTES_MAX], 
 #[derive(Debug)]
 pub(super) struct FrameReader<S> {
     stream: S,
-    budget: MemoryBudget,
     frame: FramePosition,
     /// Bytes of following frames, already read.
     read_ahead: Bytes,
-    /// The size of the current message so far, as announced by its frame headers.
-    message_bytes: u64,
+    /// The size of the current message so far. Bytes that a header has only announced do not count.
+    message_bytes: usize,
     /// Whether more frames of the message will follow.
     has_more_frames: bool,
-    /// The current message's share of the memory budget. It is allocated only for large messages.
-    reservation: Option<Box<Reservation>>,
+    /// The current message's part of the memory budget.
+    reservation: Reservation,
     /// Whether the last read had to wait for the memory budget.
     is_waiting_for_budget: bool,
 }
 
 impl<S> FrameReader<S> {
     /// Reads from `read_ahead`, then from `stream`.
-    pub(super) fn new(stream: S, read_ahead: Bytes, budget: MemoryBudget) -> Self {
+    pub(super) fn new(stream: S, read_ahead: Bytes, reservation: Reservation) -> Self {
         Self {
             stream,
-            budget,
             frame: FRAME_START,
             // Even an empty slice would keep the buffer of the HTTP server alive.
             read_ahead: Bytes::copy_from_slice(&read_ahead),
             message_bytes: 0,
             has_more_frames: false,
-            reservation: None,
+            reservation,
             is_waiting_for_budget: false,
         }
     }
 
     /// Releases the budget of a message that has been handled.
     pub(super) fn finish_message(&mut self) {
-        self.reservation = None;
+        self.reservation.release();
         self.message_bytes = 0;
     }
 
@@ -98,6 +106,11 @@ impl<S> FrameReader<S> {
         self.is_waiting_for_budget
     }
 
+    /// Whether reads fail because a control frame has announced too large a payload.
+    pub(super) fn has_oversized_control_frame(&self) -> bool {
+        matches!(self.frame, FramePosition::OversizedControl)
+    }
+
     /// Drops bytes that were read ahead, and frees their buffer with the last one.
     fn consume(&mut self, count: usize) {
         self.read_ahead.advance(count);
@@ -112,11 +125,13 @@ impl<S> FrameReader<S> {
         while copied < source.len() && buf.remaining() > 0 {
             let rest = &source[copied..];
             match &mut self.frame {
-                FramePosition::Payload(remaining) => {
+                FramePosition::OversizedControl => break,
+                FramePosition::Payload { remaining_bytes: remaining, is_control } => {
                     let count = usize::try_from(*remaining).unwrap_or(usize::MAX);
                     let count = count.min(rest.len()).min(buf.remaining());
                     buf.put_slice(&rest[..count]);
                     copied += count;
+                    self.message_bytes += if *is_control { 0 } else { count };
                     *remaining -= count as u64;
                     if *remaining == 0 {
                         self.frame = FRAME_START;
@@ -147,30 +162,25 @@ impl<S> FrameReader<S> {
     fn begin_frame(&mut self, first_byte: u8, payload: u64) {
         const OPCODE: u8 = 0x0F;
         const CONTROL: u8 = 0x08;
+        let is_control = first_byte & CONTROL != 0;
         self.frame = match payload {
             0 => FRAME_START,
-            bytes => FramePosition::Payload(bytes),
+            bytes if is_control && bytes > CONTROL_BYTES_MAX => FramePosition::OversizedControl,
+            remaining_bytes => FramePosition::Payload { remaining_bytes, is_control },
         };
-        // Control frames, such as pings, are not part of a message.
-        if first_byte & CONTROL != 0 {
+        if is_control {
             return;
         }
         // Opcode 0 continues a message. Any other opcode starts a new one.
         if first_byte & OPCODE != 0 {
             self.message_bytes = 0;
         }
-        self.message_bytes = self.message_bytes.saturating_add(payload);
         self.has_more_frames = first_byte & FIN == 0;
     }
 
-    /// Waits until the message fits the budget of the node.
-    fn poll_budget(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.message_bytes <= u64::try_from(SCRATCH_BYTES).unwrap_or(u64::MAX) {
-            return Poll::Ready(());
-        }
-        let budget = &self.budget;
-        let reservation = self.reservation.get_or_insert_with(|| Box::new(budget.reservation()));
-        let reserved = reservation.poll_reserve(self.message_bytes, cx);
+    /// Waits until the part of the message that has arrived fits the budget of the node.
+    fn poll_budget(&mut self, cx: &Context<'_>) -> Poll<()> {
+        let reserved = self.reservation.poll_reserve(self.message_bytes, cx);
         self.is_waiting_for_budget = reserved.is_pending();
         reserved
     }
@@ -264,6 +274,9 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if this.has_oversized_control_frame() {
+            return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
+        }
         ready!(this.poll_budget(cx));
         if !this.read_ahead.is_empty() {
             // One read may contain thousands of tiny frames, so yield to other tasks.

@@ -2,14 +2,14 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
-use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
+use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, Place, SharedLimit, count_cut};
 use ampora_base::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
 use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
@@ -22,9 +22,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{Admission, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::AgentHandler;
+use super::exchange::{AgentHandler, ClientInfo};
 use super::limits::{
-    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, OpampLimits, PENDING_BUSY, PENDING_MAX,
+    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
+    PENDING_BUSY, PENDING_MAX, SHARE_PERCENT,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
 use super::{memory, route};
@@ -38,7 +39,11 @@ pub(super) struct OpampListener<A> {
     pub(super) handler: A,
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
+    /// The polls in progress on HTTP/2 connections.
+    pub(super) multiplexed_polls: SharedLimit,
     pub(super) tasks: Tasks,
+    /// The admitted connections whose consumer is known, because they have sent a request.
+    connections: SharedLimit,
     acceptor: ConnectionAcceptor,
     admission: Mutex<Admission>,
     client_limiters: Mutex<PerClientLimiter>,
@@ -53,6 +58,8 @@ impl<A: AgentHandler> OpampListener<A> {
         Self {
             handler,
             budget: MemoryBudget::new(limits.message_bytes_max),
+            multiplexed_polls: SharedLimit::new(MULTIPLEXED_POLLS_MAX, SHARE_PERCENT),
+            connections: SharedLimit::new(limits.connections_max, SHARE_PERCENT),
             limits,
             tasks: tasks.clone(),
             acceptor,
@@ -77,7 +84,12 @@ impl<A: AgentHandler> OpampListener<A> {
     fn admit(self: &Arc<Self>) -> Result<AdmissionPermit<A>, Overloaded> {
         let now = SystemClock.boot_time();
         self.admission.lock().admit(now, entropy::number())?;
-        Ok(AdmissionPermit { shared: self.clone() })
+        Ok(AdmissionPermit { shared: self.clone(), place: OnceLock::new() })
+    }
+
+    /// Chooses the retry delay for a client that has used up its share of a limit.
+    pub(super) fn refuse(&self) -> Overloaded {
+        self.admission.lock().refuse(SystemClock.boot_time(), entropy::number())
     }
 
     /// Decides admission before the TLS handshake. Returns `None` to close the connection without a handshake.
@@ -104,10 +116,28 @@ impl<A: AgentHandler> OpampListener<A> {
 #[derive(Debug)]
 pub(super) struct AdmissionPermit<A: AgentHandler> {
     shared: Arc<OpampListener<A>>,
+    /// The place in the share of the consumer that sent the connection's first request.
+    place: OnceLock<Place>,
+}
+
+impl<A: AgentHandler> AdmissionPermit<A> {
+    /// Charges the connection to the client, unless an earlier request has been charged for it.
+    fn charge(self: Arc<Self>, client: &ClientInfo) -> Result<Arc<Self>, Overloaded> {
+        if self.place.get().is_none() {
+            let Some(place) = self.shared.connections.take(client.consumer()) else {
+                self.shared.admission.lock().refund();
+                return Err(self.shared.refuse());
+            };
+            self.place.get_or_init(|| place);
+        }
+        Ok(self)
+    }
 }
 
 impl<A: AgentHandler> Drop for AdmissionPermit<A> {
     fn drop(&mut self) {
+        // Free the place first, so that a newly admitted connection finds it.
+        self.place.take();
         self.shared.admission.lock().release();
     }
 }
@@ -146,8 +176,8 @@ impl<A: AgentHandler> HttpConnection<A> {
     /// Returns the connection's permit, acquiring it if necessary.
     ///
     /// # Errors
-    /// Fails if the connection limit or the accept rate is reached.
-    pub(super) fn permit(&self) -> Result<Arc<AdmissionPermit<A>>, Overloaded> {
+    /// Fails if the connection limit, the client's share of it or the accept rate is reached.
+    pub(super) fn permit(&self, client: &ClientInfo) -> Result<Arc<AdmissionPermit<A>>, Overloaded> {
         let mut state = self.state.lock();
         state.slot = None;
         let decision = match std::mem::replace(&mut state.admission, AdmissionState::Undecided) {
@@ -155,7 +185,7 @@ impl<A: AgentHandler> HttpConnection<A> {
             AdmissionState::Refused(refusal) => Err(refusal),
             AdmissionState::Undecided => self.shared.admit().map(Arc::new),
         };
-        match decision {
+        match decision.and_then(|permit| permit.charge(client)) {
             Ok(permit) => {
                 state.admission = AdmissionState::Admitted(permit.clone());
                 Ok(permit)
@@ -229,7 +259,7 @@ pub fn serve<A: AgentHandler>(
 /// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
 fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
     let is_busy = shared.pending_slots.in_use() > PENDING_BUSY;
-    let Some(slot) = shared.pending_slots.take() else {
+    let Some(slot) = shared.pending_slots.take(peer.ip()) else {
         // No slot can be freed. Close without a response, because no request has arrived yet.
         count_rejected(RejectReason::Overload);
         return;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ampora_base::net::limits::ClientNetwork;
 use ampora_time::BootTime;
 
 /// The number of proxied clients tracked individually. Further clients share one limiter.
@@ -32,16 +33,17 @@ impl MalformedLimiter {
     }
 }
 
-/// The limiters of clients behind proxies, by address.
+/// The limiters of clients behind proxies, by network.
 #[derive(Debug, Default)]
 pub(super) struct PerClientLimiter {
-    clients: BTreeMap<IpAddr, MalformedLimiter>,
+    clients: BTreeMap<ClientNetwork, MalformedLimiter>,
     shared_limiter: MalformedLimiter,
 }
 
 impl PerClientLimiter {
     /// Records a client's malformed message and returns the delay for its reply, in milliseconds.
     pub(super) fn record(&mut self, client: IpAddr, now: BootTime) -> u64 {
+        let client = ClientNetwork::from(client);
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
             self.clients.retain(|_, limiter| limiter.refilled_at > now);
         }

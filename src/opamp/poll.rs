@@ -2,6 +2,7 @@
 //!
 //! This module reads and decompresses the request body, enforces its size and time limits, and encodes the reply.
 
+use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
@@ -9,14 +10,13 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 
-use super::budget::Reservation;
+use super::budget::{LARGE_BYTES, Reservation};
 use super::coding::{self, Coding, GunzipError};
 use super::exchange::{AgentHandler, ClientInfo, RetryAfter};
 use super::listener::OpampListener;
 use super::reply;
 
-/// Larger compressed bodies are decompressed on a blocking thread. Gzip expands data by a factor of at most 1032, so
-/// smaller bodies take about 2 ms at worst.
+/// Larger compressed bodies are decompressed on a blocking thread, and so are those that expand to a large message.
 const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
 /// Answers one poll. Also returns whether the request was malformed.
@@ -26,9 +26,8 @@ pub(super) async fn respond<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> (Response<Full<Bytes>>, bool) {
     let accepts_gzip = coding::accepts_gzip(request.headers());
-    let mut reservation = shared.budget.reservation();
-    let body = match read_body(shared, &mut reservation, request).await {
-        Ok(body) => body,
+    let (body, _reservation) = match read_body(shared, shared.budget.reservation(client.consumer()), request).await {
+        Ok(read) => read,
         Err(error) => return error.into_response(),
     };
     let response = match shared.handler.poll(client, body).await {
@@ -90,20 +89,25 @@ impl BodyError {
 
 async fn read_body<A: AgentHandler>(
     shared: &OpampListener<A>,
-    reservation: &mut Reservation,
+    mut reservation: Reservation,
     request: Request<Incoming>,
-) -> Result<Bytes, BodyError> {
+) -> Result<(Bytes, Reservation), BodyError> {
     let limit = shared.limits.message_bytes_max;
     let coding = coding::of_request(request.headers()).ok_or(BodyError::UnknownCoding)?;
     if content_length(request.headers()).is_some_and(|bytes| bytes > limit as u64) {
         return Err(BodyError::TooLarge);
     }
-    let collecting = collect_body(reservation, request.into_body(), limit);
-    let body = tokio::time::timeout(shared.limits.body_timeout, collecting).await.map_err(|_| BodyError::TooSlow)??;
-    match coding {
-        Coding::Identity => Ok(body),
-        Coding::Gzip => decompress(shared, reservation, body, limit).await,
-    }
+    let reading = async {
+        let body = collect_body(&mut reservation, request.into_body(), limit).await?;
+        match coding {
+            Coding::Identity => Ok((body, reservation)),
+            Coding::Gzip => decompress(&shared.tasks, reservation, body, limit).await.map_err(|why| match why {
+                GunzipError::Broken => BodyError::BrokenGzip,
+                GunzipError::TooLarge => BodyError::TooLarge,
+            }),
+        }
+    };
+    tokio::time::timeout(shared.limits.body_timeout, reading).await.map_err(|_| BodyError::TooSlow)?
 }
 
 async fn collect_body(reservation: &mut Reservation, mut body: Incoming, limit: usize) -> Result<Bytes, BodyError> {
@@ -118,7 +122,7 @@ async fn collect_body(reservation: &mut Reservation, mut body: Incoming, limit: 
         if total_bytes > limit {
             return Err(BodyError::TooLarge);
         }
-        reservation.reserve(total_bytes as u64).await;
+        reservation.reserve(total_bytes).await;
         // Most bodies arrive in one chunk, which needs no copy.
         if first_chunk.is_empty() && joined.is_empty() {
             first_chunk = data;
@@ -133,26 +137,53 @@ async fn collect_body(reservation: &mut Reservation, mut body: Incoming, limit: 
     Ok(if joined.is_empty() { first_chunk } else { joined.freeze() })
 }
 
-async fn decompress<A: AgentHandler>(
-    shared: &OpampListener<A>,
-    reservation: &mut Reservation,
+async fn decompress(
+    tasks: &Tasks,
+    mut reservation: Reservation,
     compressed: Bytes,
     limit: usize,
-) -> Result<Bytes, BodyError> {
-    let decompressed = if compressed.len() <= DECOMPRESS_INLINE_BYTES {
-        coding::gunzip(&compressed, limit)
-    } else {
-        // The decompressed size is unknown, so reserve the maximum.
-        reservation.reserve(limit as u64).await;
-        let decompressing = shared.tasks.spawn_blocking(move || coding::gunzip(&compressed, limit));
-        decompressing.await.unwrap_or(Err(GunzipError::Broken))
-    };
-    decompressed.map_err(|why| match why {
-        GunzipError::Broken => BodyError::BrokenGzip,
-        GunzipError::TooLarge => BodyError::TooLarge,
-    })
+) -> Result<(Bytes, Reservation), GunzipError> {
+    if compressed.len() <= DECOMPRESS_INLINE_BYTES {
+        match coding::gunzip(&compressed, limit.min(LARGE_BYTES)) {
+            Err(GunzipError::TooLarge) => {}
+            small => return Ok((small?, reservation)),
+        }
+    }
+    // The decompressed size is unknown, so reserve the maximum.
+    reservation.reserve(limit).await;
+    // The job owns the reservation, because it runs to its end even if the client disconnects.
+    let decompressing = tasks.spawn_blocking(move || {
+        let body = coding::gunzip(&compressed, limit)?;
+        reservation.shrink_to(body.len());
+        Ok((body, reservation))
+    });
+    decompressing.await.unwrap_or(Err(GunzipError::Broken))
 }
 
 fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::budget::tests::{budget, exhaust, reservation};
+
+    #[tokio::test]
+    async fn a_tiny_body_that_expands_to_a_large_message_waits_for_the_budget() {
+        let (budget, tasks) = (budget(), Tasks::new());
+        let others = exhaust(&budget, "a", 2 * LARGE_BYTES);
+        let [small, large] = [LARGE_BYTES, 2 * LARGE_BYTES].map(|bytes| {
+            let compressed = coding::gzip(&vec![0; bytes]).unwrap();
+            assert!(compressed.len() <= DECOMPRESS_INLINE_BYTES);
+            decompress(&tasks, reservation(&budget, "a"), compressed, 1 << 20)
+        });
+        assert!(small.now_or_never().is_some());
+        let mut large = Box::pin(large);
+        assert!((&mut large).now_or_never().is_none() && tasks.running_count() == 0);
+        drop(others);
+        assert_eq!(large.await.unwrap().0.len(), 2 * LARGE_BYTES);
+    }
 }

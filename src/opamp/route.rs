@@ -1,6 +1,5 @@
 //! Routes a request to the polling or the WebSocket transport, or rejects it (C-002 to C-009).
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
 use ampora_proto::excerpt::excerpt;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
 
@@ -60,7 +59,8 @@ pub(super) async fn respond<A: AgentHandler>(
             return reply::denied(failure);
         }
     };
-    let permit = match connection.permit() {
+    let info = ClientInfo { client, connection: connection.number, token };
+    let permit = match connection.permit(&info) {
         Ok(permit) => permit,
         Err(refusal) => {
             report_deferred_poll(connection, headers, refusal);
@@ -71,12 +71,12 @@ pub(super) async fn respond<A: AgentHandler>(
         if request.method() != Method::POST {
             return reply::wrong_method();
         }
-        return handle_poll(connection, token, request).await;
+        return handle_poll(connection, info, request).await;
     }
     if handshake::is_upgrade(headers) {
         return match handshake::accept(&request) {
             Ok(response) => {
-                socket::open(connection, permit, token, request);
+                socket::open(connection, permit, info, request);
                 response
             }
             Err(error) => error.into_response(),
@@ -111,11 +111,21 @@ fn report_deferred_poll<A: AgentHandler>(connection: &HttpConnection<A>, headers
 
 async fn handle_poll<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
-    token: Option<Arc<str>>,
+    info: ClientInfo,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
-    let client = connection.client(request.headers());
-    let info = client_info(connection, client, token);
+    let client = info.client;
+    // An HTTP/1.1 connection carries one poll at a time, so the limit on connections covers it.
+    let mut place = None;
+    if request.version() == Version::HTTP_2 {
+        place = connection.shared.multiplexed_polls.take(info.consumer());
+        if place.is_none() {
+            count_rejected(RejectReason::Overload);
+            let refusal = connection.shared.refuse();
+            report_deferred_poll(connection, request.headers(), refusal);
+            return reply::overloaded(refusal.retry_after_seconds);
+        }
+    }
     let (response, is_malformed) = poll::respond(&connection.shared, info, request).await;
     if is_malformed {
         tracing::debug!(
@@ -125,16 +135,8 @@ async fn handle_poll<A: AgentHandler>(
         );
         tokio::time::sleep(connection.record_malformed(client)).await;
     }
+    drop(place);
     response
-}
-
-/// Describes the client of a request.
-pub(super) fn client_info<A: AgentHandler>(
-    connection: &HttpConnection<A>,
-    client: IpAddr,
-    token: Option<Arc<str>>,
-) -> ClientInfo {
-    ClientInfo { client, connection: connection.number, token }
 }
 
 /// Whether the request comes from a browser, which sends at least one of these headers.

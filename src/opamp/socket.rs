@@ -24,12 +24,11 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::exchange::{AgentConnection, AgentHandler, CloseReason, Push};
+use super::exchange::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push};
 use super::frame_reader::FrameReader;
 use super::limits::{CLOSE_WAIT, OpampLimits, WRITE_BYTES_PER_SECOND_MIN};
 use super::listener::{AdmissionPermit, HttpConnection};
 use super::malformed::MalformedLimiter;
-use super::route;
 use super::wakeup_filter::WakeupFilter;
 use super::websocket::WebSocket;
 
@@ -43,11 +42,10 @@ const QUIET_INTERVALS_MAX: u8 = 2;
 pub(super) fn open<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
     permit: Arc<AdmissionPermit<A>>,
-    token: Option<Arc<str>>,
+    info: ClientInfo,
     mut request: http::Request<Incoming>,
 ) {
     let upgrading = hyper::upgrade::on(&mut request);
-    let client = connection.client(request.headers());
     let connection = connection.clone();
     let shared = connection.shared.clone();
     // Everything but the waiting is boxed, to keep the task's future small: every idle socket holds one.
@@ -57,12 +55,11 @@ pub(super) fn open<A: AgentHandler>(
             tracing::error!("an upgraded connection has an unexpected stream type");
             return None;
         };
-        let info = route::client_info(&connection, client, token);
-        tracing::debug!(connection = info.connection, client.address = %client, "a socket opened");
+        tracing::debug!(connection = info.connection, client.address = %info.client, "a socket opened");
         let shared = &connection.shared;
-        let handler = shared.handler.connect(info);
-        let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, shared.budget.clone());
-        Some(Socket::new(reader, handler, &shared.limits))
+        let reservation = shared.budget.reservation(info.consumer());
+        let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, reservation);
+        Some(Socket::new(reader, shared.handler.connect(info), &shared.limits))
     });
     shared.tasks.clone().spawn(async move {
         let Some(mut socket) = opening.await else {

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::OpCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, WebSocketContext};
@@ -65,6 +66,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
         let message = match library.read(&mut stream) {
             Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Poll::Pending;
+            }
+            Err(Error::Io(_)) if stream.reader.has_oversized_control_frame() => {
+                return Poll::Ready(Err(ProtocolError::ControlFrameTooBig.into()));
             }
             read => read?,
         };

@@ -193,7 +193,7 @@ impl WriteRequest {
         reject_content_encoding(&parts.headers)?;
         let permit = extension::<RequestPermit>(&parts)?;
         let body = {
-            let Some(_slot) = api.body_limiter.begin(&caller.token) else {
+            let Some(_place) = api.caller_limits.bodies.take(caller.consumer()) else {
                 let detail = "too many request bodies are being received";
                 return Err(Problem::new(Code::Overloaded, detail));
             };
@@ -202,7 +202,7 @@ impl WriteRequest {
             let limits = &api.settings.limits;
             read_body(&parts.headers, body, bytes_max, limits.body_timeout).await?
         };
-        permit.reacquire(api)?;
+        permit.reacquire(api, &caller)?;
         let key: Idempotency = idempotency(
             &parts.headers,
             idempotency::RequestFingerprint {

@@ -3,7 +3,6 @@
 pub mod auth;
 pub mod backend;
 pub(crate) mod blocking;
-pub(crate) mod body_limiter;
 pub(crate) mod browser;
 mod changes;
 pub(crate) mod dashboard;

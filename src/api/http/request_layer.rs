@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use ampora_base::net::limits::Place;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Api;
 use crate::http::auth::Caller;
@@ -93,24 +93,24 @@ async fn check_and_run(api: &Api, request: Request, next: Next) -> Response {
 
 /// One of the limited number of slots for concurrent requests. Only authenticated requests hold a slot.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestPermit(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
+pub(crate) struct RequestPermit(Arc<Mutex<Option<Place>>>);
 
 impl RequestPermit {
     /// Acquires a slot.
     ///
     /// # Errors
     ///
-    /// Returns 503 if no slot is free.
-    pub(crate) fn try_new(api: &Api) -> Result<RequestPermit, Problem> {
-        let permit = Self::acquire(api)?;
+    /// Returns 503 if the caller has used up its share.
+    pub(crate) fn try_new(api: &Api, caller: &Caller) -> Result<RequestPermit, Problem> {
+        let permit = Self::acquire(api, caller)?;
         Ok(RequestPermit(Arc::new(Mutex::new(Some(permit)))))
     }
 
-    fn acquire(api: &Api) -> Result<OwnedSemaphorePermit, Problem> {
-        let permit = Arc::clone(&api.request_permits).try_acquire_owned();
-        permit.map_err(|_| {
+    fn acquire(api: &Api, caller: &Caller) -> Result<Place, Problem> {
+        api.caller_limits.requests.take(caller.consumer()).ok_or_else(|| {
             let max = api.settings.limits.concurrent_calls;
-            let detail = format_args!("the limit of {max} concurrent requests is reached");
+            let detail =
+                format_args!("the limit of {max} concurrent requests, or this token's share of it, is reached");
             Problem::new(Code::Overloaded, detail)
         })
     }
@@ -124,9 +124,9 @@ impl RequestPermit {
     ///
     /// # Errors
     ///
-    /// Returns 503 if no slot is free.
-    pub(crate) fn reacquire(&self, api: &Api) -> Result<(), Problem> {
-        let permit = Self::acquire(api)?;
+    /// Returns 503 if the caller has used up its share.
+    pub(crate) fn reacquire(&self, api: &Api, caller: &Caller) -> Result<(), Problem> {
+        let permit = Self::acquire(api, caller)?;
         *self.0.lock() = Some(permit);
         Ok(())
     }

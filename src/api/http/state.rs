@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::access::attempts::FailedAttempts;
+use ampora_base::net::limits::{ConnectionSlots, SharedLimit};
 use ampora_base::telemetry::log_limiter::LogLimiter;
 use ampora_live::Journal;
 use http::Extensions;
@@ -11,9 +12,42 @@ use tokio::sync::Semaphore;
 
 use super::auth::sessions::LocalSessions;
 use super::backend::Backend;
-use super::body_limiter::BodyLimiter;
 use super::index::SharedIndex;
 use super::settings::Settings;
+
+/// A token's share of the requests and of the event streams.
+const SHARE_PERCENT: usize = 90;
+
+/// The maximum number of bodies, of up to 2 MiB each, that are received at once.
+const BODIES_MAX: usize = 256;
+
+/// A token's share of [`BODIES_MAX`]. It is low because a body holds much memory.
+const BODIES_PERCENT: usize = 12;
+
+/// The maximum number of requests that wait before they can be authenticated. Above it, an older one gives way.
+pub(crate) const ANONYMOUS_WAITS_MAX: usize = 256;
+
+/// The limits that authenticated callers share.
+#[derive(Debug)]
+pub(crate) struct CallerLimits {
+    /// The requests in progress.
+    pub(crate) requests: SharedLimit,
+    /// The open event streams.
+    pub(crate) streams: SharedLimit,
+    /// The requests whose body is being received. They do not count as `requests`, so a slow client blocks no others.
+    pub(crate) bodies: SharedLimit,
+}
+
+impl CallerLimits {
+    /// Creates the limits. `percent` is a token's share of the requests and streams.
+    pub(crate) fn new(requests: usize, streams: usize, percent: usize) -> Arc<Self> {
+        Arc::new(Self {
+            requests: SharedLimit::new(requests, percent),
+            streams: SharedLimit::new(streams, percent),
+            bodies: SharedLimit::new(BODIES_MAX, BODIES_PERCENT),
+        })
+    }
+}
 
 /// The API of one node. Clones share their state.
 #[derive(Clone)]
@@ -23,18 +57,13 @@ pub struct Api {
     /// The objects that recent log entries have changed.
     pub(crate) journal: Arc<Journal>,
     pub(crate) shared_index: Arc<SharedIndex>,
-    /// One permit per request in progress, up to `concurrent_calls`.
-    pub(crate) request_permits: Arc<Semaphore>,
-    /// One permit per event stream.
-    pub(crate) stream_permits: Arc<Semaphore>,
+    pub(crate) caller_limits: Arc<CallerLimits>,
     /// One permit per download of a snapshot.
     pub(crate) download_permits: Arc<Semaphore>,
     /// If set, lets only one query scan the agents at a time. Used for counts and for requests from other clusters.
     pub(crate) scan_limiter: Option<Arc<Semaphore>>,
-    /// Limits the number of request bodies that are received at the same time.
-    pub(crate) body_limiter: Arc<BodyLimiter>,
-    /// Limits the number of concurrent sign-ins per client address.
-    pub(crate) sign_in_limiter: Arc<BodyLimiter>,
+    /// The requests that have to wait before they can be authenticated.
+    pub(crate) anonymous_slots: Arc<ConnectionSlots>,
     /// Failed authentication attempts by client.
     pub(crate) failed_attempts: Arc<FailedAttempts>,
     pub(crate) local_sessions: Arc<LocalSessions>,
@@ -52,13 +81,11 @@ impl Api {
             backend,
             journal,
             shared_index: Arc::default(),
-            request_permits: Arc::new(Semaphore::new(settings.limits.concurrent_calls)),
-            stream_permits: Arc::new(Semaphore::new(settings.limits.streams)),
+            caller_limits: CallerLimits::new(settings.limits.concurrent_calls, settings.limits.streams, SHARE_PERCENT),
             download_permits: Arc::new(Semaphore::new(settings.limits.snapshot_readers)),
             settings: Arc::new(settings),
             scan_limiter: None,
-            body_limiter: Arc::default(),
-            sign_in_limiter: Arc::default(),
+            anonymous_slots: ConnectionSlots::new("admin", ANONYMOUS_WAITS_MAX),
             failed_attempts: Arc::default(),
             local_sessions: Arc::default(),
             refusal_log_limiter: Arc::default(),

@@ -101,7 +101,7 @@ async fn guard(
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
-    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::try_new(&api));
+    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::try_new(&api, &caller));
     let mut response = match permit {
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());

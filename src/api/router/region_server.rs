@@ -29,6 +29,7 @@ use crate::http::auth::grant::{self, InvitedCluster, RegionKey};
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer;
+use crate::http::state::CallerLimits;
 use crate::resources::regions::host::{self, MESSAGE_TIMEOUT, RosterWriteLock};
 
 /// How often a node looks for new regions, and for connections whose key is no longer trusted.
@@ -93,12 +94,8 @@ impl RegionServer {
 
 /// Builds a router with limits of its own, so that one cluster cannot lock out local operators or other clusters.
 fn build_router(shared: &Api) -> Router {
-    let api = &Api {
-        request_permits: Arc::new(Semaphore::new(shared.settings.limits.concurrent_calls)),
-        stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
-        body_limiter: Arc::default(),
-        ..shared.clone()
-    };
+    let caller_limits = CallerLimits::new(shared.settings.limits.concurrent_calls, STREAMS_MAX, 100);
+    let api = &Api { caller_limits, ..shared.clone() };
     let shared_routes = super::routes().into_iter().filter(|route| route.across_regions.is_some());
     guarded_router(api, shared_routes.chain(host::routes()).collect())
         .fallback(deny)

@@ -54,7 +54,7 @@ pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router
     };
     let connection_tasks = tasks.clone();
     net::accept(listener, tasks, log_accept_error, move |stream, peer| {
-        let Some(slot) = slots.take() else {
+        let Some(slot) = slots.take(peer.ip()) else {
             return;
         };
         let (acceptor, router) = (acceptor.clone(), router.clone());

@@ -1,10 +1,12 @@
 //! Rate-limits failed authentication attempts per client address. A valid token is never delayed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use ampora_time::BootTime;
 use parking_lot::Mutex;
+
+use crate::net::limits::ClientNetwork;
 
 /// The number of failures that a client may have in quick succession. It leaves room for typing errors, and for
 /// several misconfigured agents behind one address.
@@ -28,9 +30,9 @@ pub struct FailedAttempts {
 #[derive(Debug, Default)]
 struct AttemptTable {
     /// The time at which all failures of a client will have expired.
-    all_expired_at: BTreeMap<IpAddr, BootTime>,
+    all_expired_at: BTreeMap<ClientNetwork, BootTime>,
     /// The same entries, ordered by that time.
-    by_expiry: BTreeSet<(BootTime, IpAddr)>,
+    by_expiry: BTreeSet<(BootTime, ClientNetwork)>,
 }
 
 /// A client has failed too often.
@@ -47,7 +49,7 @@ impl FailedAttempts {
     /// Returns the time to wait if the client has failed too often. The response should then carry
     /// that time instead of the reason for the failure.
     pub fn record_failure(&self, client: IpAddr, now: BootTime) -> Result<(), TooManyAttempts> {
-        let client = client_network(client);
+        let client = ClientNetwork::from(client);
         let mut table = self.table.lock();
         let all_expired_at = table.all_expired_at.get(&client).copied().unwrap_or_default();
         let new_expiry = all_expired_at.max(now) + EXPIRY_MS;
@@ -62,13 +64,13 @@ impl FailedAttempts {
     /// Returns whether a client has failed several times recently.
     pub fn is_suspect(&self, client: IpAddr, now: BootTime) -> bool {
         let table = self.table.lock();
-        let all_expired_at = table.all_expired_at.get(&client_network(client)).copied().unwrap_or_default();
+        let all_expired_at = table.all_expired_at.get(&ClientNetwork::from(client)).copied().unwrap_or_default();
         all_expired_at >= now + SUSPECT_FAILURES * EXPIRY_MS
     }
 }
 
 impl AttemptTable {
-    fn put(&mut self, client: IpAddr, old_expiry: BootTime, new_expiry: BootTime) {
+    fn put(&mut self, client: ClientNetwork, old_expiry: BootTime, new_expiry: BootTime) {
         if self.all_expired_at.insert(client, new_expiry).is_some() {
             self.by_expiry.remove(&(old_expiry, client));
         }
@@ -81,20 +83,9 @@ impl AttemptTable {
     }
 }
 
-/// Reduces an IPv6 address to its /64 prefix, because a client can choose the rest freely.
-fn client_network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => {
-            let network = address.to_bits() & !u128::from(u64::MAX);
-            IpAddr::V6(Ipv6Addr::from_bits(network))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;
 

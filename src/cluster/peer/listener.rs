@@ -129,7 +129,7 @@ fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr
     let Some(address_permit) = AddressPermit::try_acquire(state, peer.ip()) else {
         return PeerRejection::Overloaded.count();
     };
-    let Some(slot) = state.slots.take() else {
+    let Some(slot) = state.slots.take(peer.ip()) else {
         return PeerRejection::Overloaded.count();
     };
     let (state, stopping) = (state.clone(), tasks.stopping());

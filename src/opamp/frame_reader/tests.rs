@@ -1,14 +1,12 @@
 //! Tests of frame boundaries and of the memory budget.
 
-use std::time::Duration;
-
 use ampora_base::tasks::Tasks;
 use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-
-const LIMIT: usize = 64 * 1024 * 1024;
+use crate::budget::LARGE_BYTES;
+use crate::budget::tests::{budget, exhaust, reservation};
 
 /// Builds a masked frame as a client sends it. `first_byte` is the FIN bit (0x80) plus the opcode: 0 for a
 /// continuation, 2 for binary, 9 for a ping.
@@ -46,7 +44,7 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         .collect();
     for (chunk_bytes, capacity) in [(1, 256), (7, 3), (1000, 256), (all_bytes.len(), 4096)] {
         let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
+        let mut reader = FrameReader::new(server, Bytes::new(), reservation(&budget(), "a"));
         let sent = all_bytes.clone();
         let sender = Tasks::new().spawn(async move {
             for chunk in sent.chunks(chunk_bytes) {
@@ -84,7 +82,7 @@ async fn read_once(reader: &mut FrameReader<tokio::io::DuplexStream>, capacity: 
 #[tokio::test]
 async fn a_message_is_incomplete_until_its_last_frame() {
     let (mut client, server) = tokio::io::duplex(1 << 20);
-    let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
+    let mut reader = FrameReader::new(server, Bytes::new(), reservation(&budget(), "a"));
     client.write_all(&frame(0x02, b"a")).await.unwrap();
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(reader.is_inside_message());
@@ -97,31 +95,31 @@ async fn a_message_is_incomplete_until_its_last_frame() {
 }
 
 #[tokio::test]
-async fn a_large_message_waits_for_the_budget() {
-    let budget = MemoryBudget::new(LIMIT);
-    let mut other = budget.reservation();
-    other.reserve(256 * 1024 * 1024).await;
+async fn a_large_message_waits_for_the_budget_once_its_bytes_have_arrived() {
+    let budget = budget();
+    let others = exhaust(&budget, "a", 2 * LARGE_BYTES);
     let (mut client, server) = tokio::io::duplex(1 << 20);
-    let mut reader = FrameReader::new(server, Bytes::new(), budget);
+    let mut reader = FrameReader::new(server, Bytes::new(), reservation(&budget, "a"));
     client.write_all(&frame(0x82, &[0; 100_000])).await.unwrap();
-    assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
-    let blocked_read = tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
-    assert!(blocked_read.await.is_err() && reader.is_waiting_for_budget());
-    drop(other);
+    reader.read_exact(&mut vec![0; 14 + LARGE_BYTES + 1]).await.unwrap();
+    assert!(read_once(&mut reader, 256).now_or_never().is_none() && reader.is_waiting_for_budget());
+    drop(others);
     assert_eq!(read_once(&mut reader, 256).await, 256);
     assert!(!reader.is_waiting_for_budget());
+    let left_for_others = exhaust(&budget, "a", 2 * LARGE_BYTES).len();
     reader.finish_message();
-    read_once(&mut reader, 256).await;
-    assert!(reader.reservation.is_none());
+    assert_eq!(exhaust(&budget, "a", 2 * LARGE_BYTES).len(), left_for_others + 1);
 }
 
 #[tokio::test]
-async fn a_slow_sender_of_a_large_message_does_not_wait_for_the_budget() {
+async fn a_header_without_its_payload_reserves_nothing() {
+    let budget = budget();
+    let available = exhaust(&budget, "a", 2 * LARGE_BYTES).len();
     let (mut client, server) = tokio::io::duplex(1 << 20);
-    let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-    client.write_all(&frame(0x82, &[0; 100_000])[..14]).await.unwrap();
+    let mut reader = FrameReader::new(server, Bytes::new(), reservation(&budget, "a"));
+    client.write_all(&frame(0x82, &vec![0; 8 << 20])[..14]).await.unwrap();
     assert_eq!(read_once(&mut reader, 256).await, 14, "the header");
     assert!(read_once(&mut reader, 256).now_or_never().is_none());
-    assert!(reader.is_inside_message() && reader.reservation.is_some());
-    assert!(!reader.is_waiting_for_budget());
+    assert!(reader.is_inside_message() && !reader.is_waiting_for_budget());
+    assert_eq!(exhaust(&budget, "a", 2 * LARGE_BYTES).len(), available);
 }

@@ -9,7 +9,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::*;
 use crate::MessageReply;
-use crate::budget::MemoryBudget;
+use crate::budget::tests::{budget, reservation};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -58,7 +58,7 @@ async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Messa
     let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
     client.feed(Message::binary("first")).await.unwrap();
     client.send(Message::binary("second")).await.unwrap();
-    let reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(1024));
+    let reader = FrameReader::new(server, Bytes::new(), reservation(&budget(), "a"));
     let limits = OpampLimits::from_config(&Config::default());
     let mut socket = Socket::new(reader, StallingHandler::default(), &limits);
     let serving = async {

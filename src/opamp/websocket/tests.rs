@@ -10,7 +10,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data};
 
 use super::*;
-use crate::budget::MemoryBudget;
+use crate::budget::tests::{budget, reservation};
 
 const MESSAGE_BYTES_MAX: usize = 300;
 
@@ -44,7 +44,7 @@ type Transcript = (Vec<Result<Message, String>>, Vec<u8>);
 async fn run_ours(input: Connection) -> Transcript {
     let mut written = Vec::new();
     let stream = tokio::io::join(input, &mut written);
-    let reader = FrameReader::new(stream, Bytes::new(), MemoryBudget::new(MESSAGE_BYTES_MAX));
+    let reader = FrameReader::new(stream, Bytes::new(), reservation(&budget(), "a"));
     let mut socket = WebSocket::new(reader, MESSAGE_BYTES_MAX);
     let mut messages = Vec::new();
     while let Some(message) = poll_fn(|cx| socket.poll_message(cx)).await {
@@ -94,15 +94,26 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         12 => (0..=MESSAGE_BYTES_MAX + 10).prop_map(move |len| encode(&header(binary, true), len)),
         3 => (0..5_usize).prop_map(move |len| encode(&ping, len)),
+        1 => (120..2 * MESSAGE_BYTES_MAX).prop_map(|len| encode(&header(OpCode::Control(Control::Pong), true), len)),
         3 => Just(fragmented.concat()),
         1 => Just(encode(&header(OpCode::Control(Control::Close), true), 0)),
         1 => Just(encode(&header(binary, false), 1)),
         1 => Just(encode(&FrameHeader { mask: None, ..header(binary, true) }, 130)),
         1 => Just(encode(&FrameHeader { rsv1: true, ..header(binary, true) }, 9)),
         1 => arbitrary.prop_map(|(opcode, (is_final, rsv1, mask), len)| {
+            // A control frame that is too large is refused for its size, before the library looks for other faults.
+            let len = if opcode >= 8 { len % 126 } else { len };
             encode(&FrameHeader { rsv1, mask, ..header(opcode.into(), is_final) }, len)
         }),
     ]
+}
+
+#[tokio::test]
+async fn a_control_frame_that_is_too_large_is_refused_at_its_header() {
+    let mut frame = encode(&header(OpCode::Control(Control::Ping), true), 126);
+    frame.truncate(frame.len() - 126);
+    let (messages, _) = run_ours(Connection { pieces: [frame.into()].into(), has_waited: false }).await;
+    assert_eq!(messages, [Err(Error::from(ProtocolError::ControlFrameTooBig).to_string())]);
 }
 
 proptest! {

@@ -9,6 +9,7 @@ pub(crate) mod ticket;
 use std::sync::Arc;
 
 use ampora_base::access::secrets;
+use ampora_base::net::limits::Consumer;
 use ampora_raft::records::{Role, Token};
 use ampora_rest::tokens::Role as RoleName;
 use http::{HeaderMap, HeaderValue, header};
@@ -76,6 +77,11 @@ impl From<&Token> for Caller {
 }
 
 impl Caller {
+    /// Returns the party that is charged for the caller's use of shared limits.
+    pub(crate) fn consumer(&self) -> Consumer {
+        Consumer::Token(Arc::clone(&self.token))
+    }
+
     /// Returns `true` for a browser session that began without a quorum. Such a session is stored only on this node and
     /// may only read.
     pub(crate) fn is_read_only(&self) -> bool {

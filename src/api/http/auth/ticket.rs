@@ -11,7 +11,6 @@ use http::{HeaderMap, HeaderValue, header};
 use super::sessions::SessionScope;
 use crate::Api;
 use crate::http::auth::{self, Caller, Credential};
-use crate::http::body_limiter::BodySlot;
 use crate::http::browser::RequestedUrl;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
@@ -90,12 +89,12 @@ impl Ticket {
         if !is_behind() {
             return;
         }
-        let Ok(_slot) = reserve_anonymous_slot(api, client) else {
-            return;
+        let catching_up = async {
+            for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
+                tokio::time::sleep(CATCH_UP_SLEEP).await;
+            }
         };
-        for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
-            tokio::time::sleep(CATCH_UP_SLEEP).await;
-        }
+        wait_anonymously(api, client, catching_up).await;
     }
 }
 
@@ -105,11 +104,11 @@ impl fmt::Display for Ticket {
     }
 }
 
-/// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
-/// per client address.
-pub(crate) fn reserve_anonymous_slot(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
-    let slot = api.sign_in_limiter.begin(&client.0.to_string().into());
-    slot.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
+/// Runs a wait that precedes the authentication of a request. Returns `None` if the request had to give way to newer
+/// ones. A request that need not wait always completes, so strangers cannot lock anyone out.
+pub(crate) async fn wait_anonymously<T>(api: &Api, client: ClientAddr, wait: impl Future<Output = T>) -> Option<T> {
+    let slot = api.anonymous_slots.take(client.0)?;
+    slot.evicted().run_until_cancelled(wait).await
 }
 
 /// Returns the name of the session cookie. Browsers share cookies between the ports of a host, so the name includes a

@@ -6,9 +6,9 @@ mod publish;
 mod tests;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::net::limits::Place;
 use ampora_live::events::{EventId, EventSelection, Subscription};
 use ampora_raft::ids::DispatchId;
 use ampora_raft::records::Role;
@@ -19,7 +19,6 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use tokio::sync::OwnedSemaphorePermit;
 
 use self::publish::EventBus;
 use crate::Api;
@@ -51,7 +50,8 @@ pub(super) fn routes() -> Vec<Route> {
             .description(
                 "Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, \
                  and the last event of a batch has an `id`. After `resync` the client has to read its lists again. \
-                 The stream ends when the caller loses access or the node stops. A node serves 1000 streams.",
+                 The stream ends when the caller loses access or the node stops. A node serves 1000 streams, \
+                 at most 900 of them for one token.",
             )
             .response_as::<String>(200, MEDIA_TYPE, "An endless stream")
             .errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded]),
@@ -103,9 +103,9 @@ async fn subscribe(
         selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
     let bus = api.state::<EventBus>();
-    let slot = Arc::clone(&api.stream_permits)
-        .try_acquire_owned()
-        .map_err(|_| Problem::new(Code::Overloaded, "this node has reached its limit of event streams"))?;
+    let place = api.caller_limits.streams.take(reader.caller.consumer()).ok_or_else(|| {
+        Problem::new(Code::Overloaded, "this node's limit of event streams, or this token's share of it, is reached")
+    })?;
     // Event IDs contain the lineage, which identifies the cluster's log. A new node publishes its first state before
     // it knows the lineage, so publish again if the latest ID has a different one.
     let lineage = api.backend.view().fleet.meta().lineage;
@@ -124,7 +124,7 @@ async fn subscribe(
         selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), selection);
     let last_write_at = api.backend.now().boot_time;
-    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _slot: slot };
+    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _place: place };
     let chunks = stream::unfold(state, |mut state| async move { Some((state.next().await?, state)) });
     let chunks = stream::iter([first_chunk]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
@@ -145,7 +145,7 @@ struct OpenStream {
     /// The time at which the last chunk was sent.
     last_write_at: BootTime,
     /// Counts this stream toward the limit of open streams until it is dropped.
-    _slot: OwnedSemaphorePermit,
+    _place: Place,
 }
 
 impl OpenStream {

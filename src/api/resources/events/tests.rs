@@ -292,6 +292,16 @@ async fn streams_have_their_own_limit() {
 }
 
 #[tokio::test]
+async fn one_token_cannot_hold_all_streams() {
+    let mut settings = Settings::default();
+    settings.limits.streams = 10;
+    let app = TestApp::with(settings);
+    let _viewers = futures_util::future::join_all((0..9).map(|_| Client::with_token(&app, "", "viewer"))).await;
+    app.request(http::Method::GET, "/api/v1/events").role("viewer").send().await.problem(503, "overloaded");
+    Client::with_token(&app, "", "admin").await;
+}
+
+#[tokio::test]
 async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     let app = TestApp::new();
     let mut operator = Client::with_token(&app, "", "operator").await;

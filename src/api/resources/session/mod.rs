@@ -21,7 +21,7 @@ use serde_json::json;
 
 use crate::Api;
 use crate::http::auth::sessions::{Author, SessionScope};
-use crate::http::auth::ticket::{self, Ticket, reserve_anonymous_slot};
+use crate::http::auth::ticket::{self, Ticket, wait_anonymously};
 use crate::http::auth::{self, Access, Caller, Credential, role_name, unauthenticated};
 use crate::http::backend::ProposeError;
 use crate::http::browser::{self, RequestedUrl};
@@ -89,8 +89,9 @@ async fn sign_in(
     if browser::is_same_origin(&parts.uri, &parts.headers) == Some(false) {
         return Err(browser::cross_origin_error());
     }
-    let _slot = reserve_anonymous_slot(&api, client)?;
-    let body = extract::read_body(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
+    let reading = extract::read_body(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT);
+    let body = wait_anonymously(&api, client, reading).await;
+    let body = body.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are waiting for their body"))??;
     let make_author = |token| Author { token, request_id, client };
     let (ticket, failure_detail) = match extract::json(&parts.headers, &body)? {
         SignIn::Token(text) => (sign_in_with_token(&api, text.trim(), make_author).await?, auth::INVALID_TOKEN),

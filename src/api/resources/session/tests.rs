@@ -10,6 +10,7 @@ use super::{LINK_LIFETIME_MS, SESSION_LIFETIME_MS};
 use crate::http::backend::ProposeError;
 use crate::http::browser::Ingress;
 use crate::http::settings::Settings;
+use crate::http::state::ANONYMOUS_WAITS_MAX;
 use crate::testing::{TestApp, TestRequest, TestResponse};
 
 const SESSION: &str = "/api/v1/session";
@@ -219,4 +220,18 @@ async fn a_viewer_cannot_fill_the_audit_log_by_signing_in() {
     let records = audit["items"].as_array().unwrap();
     let count = |actor: &str| records.iter().filter(|record| record["actor"] == actor).count();
     assert_eq!((count("viewer"), count("operator")), (0, 1), "{audit}");
+}
+
+#[tokio::test]
+async fn sign_ins_without_a_body_give_way_to_a_new_one_from_the_same_address() {
+    let app = TestApp::new();
+    let mut stalled = Vec::new();
+    for _ in 0..ANONYMOUS_WAITS_MAX {
+        let body = axum::body::Body::from_stream(futures_util::stream::pending::<Result<String, std::io::Error>>());
+        let mut request = Box::pin(app.request(Method::POST, SESSION).raw("application/json", body).send());
+        assert!(futures_util::poll!(&mut request).is_pending());
+        stalled.push(request);
+    }
+    sign_in(&app, "admin").await;
+    stalled.remove(0).await.problem(503, "overloaded");
 }

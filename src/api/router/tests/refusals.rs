@@ -42,6 +42,21 @@ async fn stalled_bodies_do_not_block_other_requests() {
 }
 
 #[tokio::test]
+async fn the_stalled_bodies_of_one_token_do_not_block_the_bodies_of_another() {
+    let app = TestApp::new();
+    let upload = |role| {
+        let endless_body = axum::body::Body::from_stream(futures_util::stream::pending::<Result<Bytes, Infallible>>());
+        let request = app.request(Method::POST, "/api/v1/configurations/edge/versions").role(role);
+        Box::pin(request.raw("text/yaml", endless_body).send())
+    };
+    let mut stalled = Vec::from_iter((0..31).map(|_| upload("operator")).chain([upload("admin")]));
+    for request in &mut stalled {
+        assert!(futures_util::poll!(request).is_pending());
+    }
+    upload("operator").await.problem(503, "overloaded");
+}
+
+#[tokio::test]
 async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);

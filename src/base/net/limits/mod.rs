@@ -1,8 +1,10 @@
-//! Limits shared by all listeners: connection slots with eviction, and a write timeout.
+//! Limits shared by all listeners: a share for each token or address, slots with eviction, and a write timeout.
 
+mod shares;
 mod slots;
 mod write_timeout;
 
+pub use shares::{ClientNetwork, Consumer, Place, SharedLimit, Shares};
 pub use slots::{ConnectionSlot, ConnectionSlots};
 pub use write_timeout::WriteTimeout;
 
