@@ -16,6 +16,8 @@ pub struct BrowserSession {
     pub hash: [u8; 32],
     /// The time at which the session ends.
     pub expires_at: DeadlineTime,
+    /// The hash of the session whose link started this one. This session ends with it.
+    pub parent: Option<[u8; 32]>,
 }
 
 /// A link that signs one browser in.
@@ -28,6 +30,8 @@ pub struct LoginLink {
     /// The time at which the session started by this link ends. It is fixed in advance, so that a user cannot extend a
     /// session by creating a link.
     pub session_expires_at: DeadlineTime,
+    /// The hash of the session that created the link, which ends with it; `None` if the token itself was used.
+    pub parent: Option<[u8; 32]>,
 }
 
 /// A change to the browser sessions of a token. New variants must be added at the end.
@@ -44,7 +48,7 @@ pub enum BrowserChange {
         /// The hash of the new session.
         session: [u8; 32],
     },
-    /// Ends the session with this hash.
+    /// Ends the session with this hash, its links, and the sessions that they have started.
     SignOut([u8; 32]),
 }
 
@@ -83,7 +87,8 @@ impl BrowserSessions {
             BrowserChange::SignIn(session) => add_new(&mut next.sessions, session, SESSIONS_MAX)?,
             BrowserChange::CreateLink(link) => add_new(&mut next.links, link, LINKS_MAX)?,
             BrowserChange::RedeemLink { link, session } => {
-                let session = BrowserSession { hash: session, expires_at: self.link(&link, now)?.session_expires_at };
+                let &LoginLink { session_expires_at: expires_at, parent, .. } = self.link(&link, now)?;
+                let session = BrowserSession { hash: session, expires_at, parent };
                 next.links.retain(|item| item.hash != link);
                 add_new(&mut next.sessions, session, SESSIONS_MAX)?;
             }
@@ -92,7 +97,19 @@ impl BrowserSessions {
                 next.sessions.retain(|item| item.hash != hash);
             }
         }
+        next.remove_orphans();
         (next != *self).then_some(next)
+    }
+
+    /// Removes the sessions and links whose parent has ended. A parent precedes its children, so one pass is enough.
+    fn remove_orphans(&mut self) {
+        let mut remaining = Vec::new();
+        self.sessions.retain(|session| {
+            let remains = session.parent.is_none_or(|parent| remaining.contains(&parent));
+            remaining.extend(remains.then_some(session.hash));
+            remains
+        });
+        self.links.retain(|link| link.parent.is_none_or(|parent| remaining.contains(&parent)));
     }
 }
 

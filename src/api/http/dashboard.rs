@@ -12,7 +12,8 @@ use crate::http::problem::{Code, Problem};
 
 /// The content security policy. Scripts must be files from this node. Inline styles are allowed because the UI
 /// libraries Mantine and CodeMirror insert them.
-const SECURITY_POLICY: &str = "default-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'";
+const SECURITY_POLICY: &str =
+    "default-src 'self'; style-src 'self' 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// First path segments that never belong to the dashboard.
 const RESERVED_SEGMENTS: [&str; 3] = ["api", "health", "metrics"];

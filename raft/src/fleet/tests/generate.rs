@@ -329,7 +329,7 @@ fn tokens() -> impl Strategy<Value = Proposal> {
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
             let hash = [hash; 32];
-            let session = expiry.map(DeadlineTime::from_ms).map(|expires_at| BrowserSession { hash, expires_at });
+            let session = expiry.map(DeadlineTime::from_ms).map(|expires_at| BrowserSession { hash, expires_at, parent: None });
             let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
             Proposal::ChangeBrowserSessions(ChangeBrowserSessions {token: id.into(), change})
         }),

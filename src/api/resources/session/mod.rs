@@ -62,12 +62,15 @@ fn routes() -> Vec<Route> {
                 Code::Unauthenticated,
             ]),
         Route::new(SIGN_OUT, VIEWER, sign_out)
-            .description("Ends the session on every node. The cookie is removed even if that fails.")
+            .description(
+                "Ends the session on every node, with its links and the sessions that they have started. The cookie \
+                 is removed even if that fails.",
+            )
             .returns(204, "The session has ended")
             .with_proposal_errors()
             .errors(&[Code::Forbidden]),
         Route::new(CREATE_LOGIN_LINK, VIEWER, create_link)
-            .description("The link works once, for 60 seconds. Its session does not outlast that of the caller.")
+            .description("The link works once, for 60 seconds. The link and its session end with the caller's session.")
             .returns(201, "The link")
             .with_proposal_errors()
             .errors(&[Code::Forbidden]),
@@ -118,8 +121,9 @@ async fn sign_in_with_token(
         return Ok(None);
     };
     let lifetime_ms = session_lifetime_ms(api, &token);
-    let make_change = |hash, now| BrowserChange::SignIn(BrowserSession { hash, expires_at: now + lifetime_ms });
-    issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change).await.map(Some)
+    let make_change =
+        |hash, now| BrowserChange::SignIn(BrowserSession { hash, expires_at: now + lifetime_ms, parent: None });
+    issue_ticket(api, &make_author(token), None, make_change).await.map(Some)
 }
 
 /// Redeems a login link. If another request redeems it first, a ticket is still returned, but refers to no session.
@@ -173,9 +177,9 @@ async fn create_link(
     client: ClientAddr,
     url: RequestedUrl,
 ) -> Result<(StatusCode, Json<rest::LoginLink>), Problem> {
-    let (scope, left_ms) = match caller.credential {
-        Credential::Token => (SessionScope::Cluster, SESSION_LIFETIME_MS),
-        Credential::Session { scope, left_ms, .. } => (scope, left_ms),
+    let (parent, left_ms) = match caller.credential {
+        Credential::Token => (None, SESSION_LIFETIME_MS),
+        Credential::Session { scope, hash, left_ms } => (Some((scope, hash)), left_ms),
         Credential::Proxy | Credential::Region => {
             return Err(Problem::new(Code::Forbidden, "users of a proxy sign in at the proxy"));
         }
@@ -187,10 +191,12 @@ async fn create_link(
             hash,
             expires_at: now + LINK_LIFETIME_MS,
             session_expires_at: now + left_ms,
+            parent: parent.map(|(_, hash)| hash),
         })
     };
     let expires_at = rfc3339(api.backend.now().wall_time + LINK_LIFETIME_MS);
-    let code = issue_ticket(&api, &Author { token, request_id, client }, scope, make_change).await?;
+    let code =
+        issue_ticket(&api, &Author { token, request_id, client }, parent.map(|(scope, _)| scope), make_change).await?;
     // The public URL may route to another node, so do not use it for a link that is stored only on this node.
     let public_url = api.settings.public_url.as_ref().filter(|_| code.scope() == SessionScope::Cluster);
     let url = match public_url {
@@ -201,13 +207,14 @@ async fn create_link(
     Ok((StatusCode::CREATED, Json(rest::LoginLink { expires_at, url })))
 }
 
-/// Stores a new session or link, and falls back to this node's memory if the log is unavailable.
+/// Stores a new session or link in `parent_scope`, so that it can end with its parent. Without a parent, it is stored in
+/// the fleet, or in this node's memory if the log is unavailable.
 ///
 /// `make_change` receives the ticket's hash and the current time.
 async fn issue_ticket(
     api: &Api,
     author: &Author,
-    scope: SessionScope,
+    parent_scope: Option<SessionScope>,
     make_change: impl Fn([u8; 32], DeadlineTime) -> BrowserChange,
 ) -> Result<Ticket, Problem> {
     let store = |scope: SessionScope| {
@@ -218,8 +225,10 @@ async fn issue_ticket(
             Ok(ticket)
         }
     };
-    let stored = match store(scope).await {
-        Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::OutcomeUnknown) => {
+    let stored = match store(parent_scope.unwrap_or(SessionScope::Cluster)).await {
+        Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::OutcomeUnknown)
+            if parent_scope.is_none() =>
+        {
             store(SessionScope::Node).await
         }
         stored => stored,

@@ -235,3 +235,34 @@ async fn sign_ins_without_a_body_give_way_to_a_new_one_from_the_same_address() {
     sign_in(&app, "admin").await;
     stalled.remove(0).await.problem(503, "overloaded");
 }
+
+#[tokio::test]
+async fn signing_out_ends_the_links_of_a_session_and_the_sessions_that_came_from_them() {
+    let app = TestApp::new();
+    let follow_link = async |cookie| cookie_from(&post_session(&app, &create_link(&app, cookie).await).await);
+    let (owner, other) = (sign_in(&app, "admin").await, sign_in(&app, "admin").await);
+    let (child, leaving_child) = (follow_link(&owner).await, follow_link(&owner).await);
+    let grandchild = follow_link(&child).await;
+    let unused_link = create_link(&app, &grandchild).await;
+    browser_request(&app, &leaving_child, Method::DELETE, SESSION).send().await;
+    assert!(is_signed_in(&app, &owner).await && is_signed_in(&app, &grandchild).await);
+    // A link in the memory of one node would not learn of the sign-out.
+    app.set_error(Some(ProposeError::Unavailable("no quorum".to_owned())));
+    browser_request(&app, &owner, Method::POST, LINKS).send().await.problem(503, "unavailable");
+    app.set_error(None);
+    browser_request(&app, &owner, Method::DELETE, SESSION).send().await;
+    assert!(!is_signed_in(&app, &child).await && !is_signed_in(&app, &grandchild).await);
+    post_session(&app, &unused_link).await.problem(401, "unauthenticated");
+    assert!(is_signed_in(&app, &other).await);
+}
+
+#[tokio::test]
+async fn a_session_from_a_link_ends_when_its_parent_is_evicted() {
+    let app = TestApp::new();
+    let parent = sign_in(&app, "viewer").await;
+    let child = cookie_from(&post_session(&app, &create_link(&app, &parent).await).await);
+    for _ in 0..19 {
+        sign_in(&app, "viewer").await;
+    }
+    assert!(!is_signed_in(&app, &child).await);
+}

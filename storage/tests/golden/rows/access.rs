@@ -10,11 +10,12 @@ use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use crate::proposals::{enrollment_token, token, uid};
 
 pub(crate) const BROWSER_CHANGES: [BrowserChange; 4] = [
-    BrowserChange::SignIn(BrowserSession { hash: [1; 32], expires_at: DeadlineTime::from_ms(2) }),
+    BrowserChange::SignIn(BrowserSession { hash: [1; 32], expires_at: DeadlineTime::from_ms(2), parent: None }),
     BrowserChange::CreateLink(LoginLink {
         hash: [3; 32],
         expires_at: DeadlineTime::from_ms(4),
         session_expires_at: DeadlineTime::from_ms(5),
+        parent: Some([1; 32]),
     }),
     BrowserChange::RedeemLink { link: [6; 32], session: [7; 32] },
     BrowserChange::SignOut([8; 32]),
