@@ -20,13 +20,6 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 /// Time limit for agents that the server has asked to wait for up to a minute.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Time limit for a shutdown of the server. It expires before the Java client would close the connection itself because
-/// of an unanswered ping.
-const STOP_TIMEOUT: Duration = Duration::from_secs(6);
-
-/// Number of attempts to shut down within [`STOP_TIMEOUT`], because a busy machine may stall.
-const STOP_ATTEMPTS: usize = 3;
-
 fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
     let dir = testbed.client_dir("agent");
     let agent = Agent::start(&dir, &testbed.opamp, library, transport);
@@ -222,19 +215,16 @@ fn a_java_agent_is_served_once_it_has_reported_its_description() {
 }
 
 /// The Java client never answers a Close frame. A shutdown of the server must not wait for it.
+///
+/// The client is frozen, so that it cannot close the connection over an unanswered ping, and the drain may take far
+/// longer than the test waits. A server that waited for the client would therefore never stop in time.
 #[test]
 fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
-    for _ in 0..STOP_ATTEMPTS {
-        let testbed = Testbed::new(&[]);
-        let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket);
-        agent.wait_listed(&testbed);
-        let began = Stopwatch::now();
-        testbed.node.stop();
-        if began.elapsed() < STOP_TIMEOUT {
-            return;
-        }
-    }
-    panic!("the shutdown timed out in all {STOP_ATTEMPTS} attempts");
+    let testbed = Testbed::new(&["node.drain_seconds=600", "opamp.ping_interval_seconds=600"]);
+    let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket);
+    agent.wait_listed(&testbed);
+    agent.freeze();
+    testbed.node.stop();
 }
 
 /// Agents above the limit receive UNAVAILABLE in a message. They retry after the delay that the server or their library

@@ -198,6 +198,11 @@ impl Agent {
         })
     }
 
+    /// Suspends the agent. Its connection stays open.
+    pub(crate) fn freeze(&self) {
+        self.process.signal(Signal::STOP);
+    }
+
     /// Shuts the agent down.
     pub(crate) fn stop(self) {
         self.process.signal(Signal::INT);
