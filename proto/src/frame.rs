@@ -78,6 +78,8 @@ pub struct Malformed {
     pub detail: Option<String>,
     /// The reply: only the uid and a `BadRequest` error (C-086).
     pub reply: Box<wire::ServerToAgent>,
+    /// The custom message, if the only fault is that there is no uid at all. Gateways send such messages for themselves.
+    pub custom_message: Option<wire::CustomMessage>,
 }
 
 /// Decodes one binary WebSocket message.
@@ -123,7 +125,10 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
     }
     match Uuid::from_slice(&message.instance_uid) {
         Ok(uid) if !uid.is_nil() => Ok(Incoming { uid, digest: digest(&body), message }),
-        Ok(_) | Err(_) => Err(malformed(MalformedReason::Uid, None, message.instance_uid)),
+        Ok(_) | Err(_) => {
+            let custom_message = message.custom_message.filter(|_| message.instance_uid.is_empty());
+            Err(Box::new(Malformed { custom_message, ..*malformed(MalformedReason::Uid, None, message.instance_uid) }))
+        }
     }
 }
 
@@ -140,7 +145,7 @@ fn malformed(reason: MalformedReason, detail: Option<String>, uid: Bytes) -> Box
         None => reason.to_string(),
     };
     let reply = Box::new(refusal(uid, wire::ServerErrorResponseType::BadRequest, text, None));
-    Box::new(Malformed { reason, detail, reply })
+    Box::new(Malformed { reason, detail, reply, custom_message: None })
 }
 
 /// Builds the reply to a message that the server rejects, for example because it is overloaded (C-300).

@@ -56,10 +56,8 @@ pub struct ConnectionState {
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
     pub conflict: Option<Box<UidConflict>>,
-    /// Boot time from which the agent's silence is measured. A pong updates it only if no heartbeats are expected.
+    /// Boot time of the last message, or the end of a retry delay; see [`Self::silent_since`].
     pub last_seen: BootTime,
-    /// Boot time at which the connection was last seen to be alive, by a message or a pong.
-    pub alive_at: BootTime,
     /// Wall time of the last message, for display.
     pub seen_at: WallTime,
     /// The connection on which the last message arrived.
@@ -86,6 +84,16 @@ pub struct UidConflict {
 }
 
 impl ConnectionState {
+    /// Returns the boot time at which the connection was last seen to be alive, by a message or a pong.
+    pub fn alive_at(&self) -> BootTime {
+        self.socket.as_ref().map_or(self.last_seen, |socket| socket.last_pong().max(self.last_seen))
+    }
+
+    /// Returns the boot time from which the agent's silence is measured. Pongs count only if no heartbeats are expected.
+    pub fn silent_since(&self) -> BootTime {
+        if self.expects_heartbeats { self.last_seen } else { self.alive_at() }
+    }
+
     /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.
     pub fn ping(&self) -> bool {
         self.socket.as_ref().inspect(|socket| socket.ping()).is_some()
@@ -112,7 +120,6 @@ impl Agent {
                 transport,
                 conflict: None,
                 last_seen: BootTime::ZERO,
-                alive_at: BootTime::ZERO,
                 seen_at: WallTime::ZERO,
                 last_connection: POLLS,
                 intervals: Intervals::default(),

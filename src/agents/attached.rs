@@ -39,6 +39,10 @@ impl AttachedAgents {
         }
     }
 
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&Agent) -> bool) {
+        self.0.retain(|(_, agent)| keep(agent));
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Agent>> {
         self.0.iter().map(|(_, agent)| agent)
     }

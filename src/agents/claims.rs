@@ -194,7 +194,7 @@ async fn answers_ping(server: &AgentServer, agent: &Agent) -> bool {
         return false;
     }
     while server.clock.boot_time() < pinged_at + PONG_TIMEOUT_MS {
-        let (connected, alive_at) = agent.with(|state| (state.ownership.is_connected(), state.alive_at));
+        let (connected, alive_at) = agent.with(|state| (state.ownership.is_connected(), state.alive_at()));
         if !connected {
             return false;
         }

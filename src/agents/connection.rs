@@ -8,11 +8,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_opamp::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
 };
-use ampora_proto::frame::{self, Malformed, MalformedReason};
+use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
@@ -25,6 +24,7 @@ use super::attached::AttachedAgents;
 use super::enrollment;
 use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
+use super::gateway::{ConnectRequest, Gateway};
 use super::outgoing::{self, WriteReceipt};
 use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
@@ -39,6 +39,9 @@ const MESSAGES_PER_WAIT: u8 = 16;
 
 /// Close code for a socket whose agents were all forgotten, or whose token was revoked (RFC 6455: policy violation).
 const POLICY_VIOLATION: u16 = 1008;
+
+/// The error for an agent behind a gateway whose token is not known.
+const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment token of this instance uid";
 
 /// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
@@ -60,18 +63,7 @@ impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
     fn authenticate(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
-        if !self.server.settings.needs_token {
-            return Ok(None);
-        }
-        if let Some(token) = enrollment::token_id(&self.server, headers) {
-            return Ok(Some(token));
-        }
-        count_rejected(RejectReason::Auth);
-        let now = self.server.clock.boot_time();
-        match self.server.attempts.record_failure(client, now) {
-            Ok(()) => Err(AuthFailure::Unknown),
-            Err(too_many) => Err(AuthFailure::TooMany(too_many.retry_after_seconds)),
-        }
+        enrollment::authenticate(&self.server, client, headers)
     }
 
     fn is_suspect(&self, client: IpAddr) -> bool {
@@ -81,21 +73,16 @@ impl AgentHandler for AgentEndpoint {
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
         let wake = Arc::new(SocketWakeup::default());
-        if let Some(token) = &peer.token {
-            self.server.sockets.add(token, peer.connection, wake.clone());
-            // The token may have been revoked since the request was authenticated.
-            if self.server.consensus.view().fleet.enrollment_token(token).is_none() {
-                wake.revoke();
-            }
+        // Key 0 is reserved for polls.
+        let channel = Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone());
+        let source = MessageSource { channel, client: Some(peer.client), token: peer.token };
+        if let Some(token) = &source.token {
+            enrollment::close_on_revocation(&self.server, &source, token);
         }
         AgentSocket {
             server: self.server.clone(),
-            source: MessageSource {
-                // Key 0 is reserved for polls.
-                channel: Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone()),
-                client: Some(peer.client),
-                token: peer.token,
-            },
+            source,
+            gateway: None,
             wake,
             agents: AttachedAgents::default(),
             pending_receipts: Vec::new(),
@@ -170,6 +157,8 @@ fn retry_later(server: &AgentServer) -> RetryAfter {
 pub struct AgentSocket {
     server: Arc<AgentServer>,
     source: MessageSource,
+    /// Set once a gateway has asked whether an agent may connect.
+    gateway: Option<Box<Gateway>>,
     wake: Arc<SocketWakeup>,
     agents: AttachedAgents,
     /// Receipts to record once their messages have been written to the socket.
@@ -181,20 +170,53 @@ pub struct AgentSocket {
 }
 
 impl AgentSocket {
-    /// Decodes and handles a message. Also returns whether it was malformed.
-    fn handle_payload(&self, payload: Bytes) -> (Reply, bool) {
+    /// Handles a decoded message. Also returns whether it was malformed.
+    fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> (Reply, bool) {
         let mut agent = None;
-        let incoming = frame::decode_websocket(payload).and_then(|incoming| {
+        let incoming = incoming.and_then(|incoming| {
             agent = self.agents.get(incoming.uid).cloned();
-            if agent.is_some() || self.agents.len() < AGENTS_PER_SOCKET_MAX {
-                Ok(incoming)
-            } else {
-                Err(too_many_agents(incoming.uid))
-            }
+            if agent.is_some() || self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });
+        let forwarded_source;
+        let source = match (&mut self.gateway, &incoming) {
+            (Some(gateway), Ok(incoming)) if self.server.settings.needs_token => {
+                let Some(token) = gateway.token_for(&self.server, incoming, self.agents.len()) else {
+                    let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
+                    return (Reply::without_session(&self.source, &denial), false);
+                };
+                forwarded_source = MessageSource { token: Some(token), ..self.source.clone() };
+                &forwarded_source
+            }
+            _ => &self.source,
+        };
         let malformed = incoming.is_err();
-        let reply = exchange::handle(&self.server, &self.source, agent, incoming);
-        (reply, malformed)
+        (exchange::handle(&self.server, source, agent, incoming), malformed)
+    }
+
+    /// Answers a message without a uid in which a gateway asks whether an agent may connect. Returns `None` for any
+    /// other message.
+    fn answer_gateway(&mut self, malformed: &Malformed) -> Option<MessageReply> {
+        let request = ConnectRequest::parse(malformed.custom_message.as_ref()?)?;
+        let address = self.source.client?;
+        let gateway = self.gateway.get_or_insert_with(|| Gateway::new(address));
+        let bytes = gateway.answer(&self.server, &self.source, &request).unwrap_or_default();
+        Some(MessageReply { bytes, malformed: false })
+    }
+
+    /// Returns whether the socket can carry another agent. A full socket first drops the agents that have gone,
+    /// because a gateway may not report that an agent has died.
+    fn make_room(&mut self) -> bool {
+        if self.agents.len() >= AGENTS_PER_SOCKET_MAX {
+            let (server, connection) = (&self.server, self.source.connection());
+            self.agents.retain(|agent| {
+                let has_gone = last_seen::has_left_socket(server, agent, connection);
+                if has_gone {
+                    transitions::leave(server, agent, connection, ReleaseReason::Lost);
+                }
+                !has_gone
+            });
+        }
+        self.agents.len() < AGENTS_PER_SOCKET_MAX
     }
 
     /// Returns the next message to send to the agent without waiting for a message from it.
@@ -233,10 +255,21 @@ impl AgentConnection for AgentSocket {
             self.admitted_messages = MESSAGES_PER_WAIT;
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
-        let (reply, malformed) = self.handle_payload(payload);
+        let (reply, malformed) = {
+            let incoming = frame::decode_websocket(payload);
+            if let Some(answer) = incoming.as_ref().err().and_then(|malformed| self.answer_gateway(malformed)) {
+                return answer;
+            }
+            self.handle_incoming(incoming)
+        };
         let (reply, attachment) = reply.resolve().await;
         match attachment {
-            Attachment::Attached(agent) => self.agents.insert(agent),
+            Attachment::Attached(agent) => {
+                if let Some(gateway) = &mut self.gateway {
+                    gateway.served_as(agent.uid);
+                }
+                self.agents.insert(agent);
+            }
             Attachment::Left(uid) => self.agents.remove(uid),
             Attachment::Unchanged => {}
         }
@@ -256,15 +289,21 @@ impl AgentConnection for AgentSocket {
     }
 
     fn has_push(&self) -> bool {
-        self.wake.is_pending()
+        self.wake.is_pending() || self.gateway.as_ref().is_some_and(|gateway| gateway.has_answer())
     }
 
-    fn poll_push(&self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_push(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.gateway.as_mut().is_some_and(|gateway| gateway.poll_answer(cx).is_ready()) {
+            return Poll::Ready(());
+        }
         self.wake.poll_wakeup(cx)
     }
 
     async fn next_push(&mut self) -> Option<Push> {
-        match self.wake.take()? {
+        let Some(wakeup) = self.wake.take() else {
+            return self.gateway.as_mut()?.take_answer().map(Push::Message);
+        };
+        match wakeup {
             Wakeup::Revoked => Some(Push::Close { code: POLICY_VIOLATION, reason: "the enrollment token was revoked" }),
             Wakeup::Detached(uid) => {
                 self.agents.remove(uid);
@@ -284,10 +323,10 @@ impl AgentConnection for AgentSocket {
     }
 
     fn on_pong(&mut self) {
-        for agent in self.agents.iter() {
-            last_seen::record_pong(&self.server, agent, self.source.connection());
-        }
+        self.wake.record_pong(self.server.clock.boot_time());
+        // A gateway answers pings itself, so its pong does not show that its only agent is alive.
         if self.agents.len() == 1
+            && self.gateway.is_none()
             && let Some(agent) = self.agents.iter().next()
             && identity::handle_pong(&self.server, &self.source, agent)
         {
@@ -297,10 +336,8 @@ impl AgentConnection for AgentSocket {
     }
 
     async fn on_closed(mut self, close_reason: CloseReason) {
-        if let Some(token) = &self.source.token {
-            // A socket's key is its connection number plus 1, because key 0 is reserved for polls.
-            let connection = self.source.connection().0 - 1;
-            self.server.sockets.remove(token, connection);
+        for token in self.source.token.iter().chain(self.gateway.iter().flat_map(|gateway| gateway.tokens())) {
+            self.server.sockets.remove(token, self.source.connection().0);
         }
         for uid in self.wake.take_detached() {
             self.agents.remove(uid);
@@ -326,6 +363,7 @@ fn too_many_agents(uid: InstanceUid) -> Box<Malformed> {
     Box::new(Malformed {
         reason: MalformedReason::Uid,
         detail: None,
+        custom_message: None,
         reply: Box::new(frame::refusal(
             Bytes::copy_from_slice(uid.as_bytes()),
             wire::ServerErrorResponseType::BadRequest,

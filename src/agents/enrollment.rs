@@ -2,11 +2,13 @@
 //!
 //! If tokens are not required, every agent is admitted.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::access::secrets;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
+use ampora_opamp::AuthFailure;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
 use ampora_proto::wire;
@@ -52,8 +54,42 @@ pub enum EnrollError {
     Pending,
 }
 
+/// Authenticates a request from `client` and returns the ID of its token, or `None` if tokens are not required.
+///
+/// # Errors
+/// Fails if a token is required and the request has no valid one. The failure is counted.
+pub fn authenticate(
+    server: &AgentServer,
+    client: IpAddr,
+    headers: &HeaderMap,
+) -> Result<Option<Arc<str>>, AuthFailure> {
+    if !server.settings.needs_token {
+        return Ok(None);
+    }
+    if let Some(token) = token_id(server, headers) {
+        return Ok(Some(token));
+    }
+    count_rejected(RejectReason::Auth);
+    match server.attempts.record_failure(client, server.clock.boot_time()) {
+        Ok(()) => Err(AuthFailure::Unknown),
+        Err(too_many) => Err(AuthFailure::TooMany(too_many.retry_after_seconds)),
+    }
+}
+
+/// Makes sure that the source's socket closes when the token is revoked.
+pub fn close_on_revocation(server: &AgentServer, source: &MessageSource, token: &Arc<str>) {
+    let Some(wake) = source.socket() else {
+        return;
+    };
+    server.sockets.add(token, source.connection().0, wake.clone());
+    // The token may have been revoked since the request was authenticated.
+    if server.consensus.view().fleet.enrollment_token(token).is_none() {
+        wake.revoke();
+    }
+}
+
 /// Returns the ID of the enrollment token in the `Authorization` header, if it is known.
-pub fn token_id(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
+fn token_id(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
     let text = bearer_token(headers)?;
     let hash = secrets::hash(text);
     let view = server.consensus.view();
@@ -195,6 +231,11 @@ pub fn error_reply(
         EnrollmentRefusal::Expired => "the enrollment token has expired: it takes no new agents",
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
     };
+    denial_reply(source, uid, text)
+}
+
+/// Counts and logs a message that its token does not permit, and builds the reply.
+pub fn denial_reply(source: &MessageSource, uid: InstanceUid, text: &'static str) -> wire::ServerToAgent {
     count_rejected(RejectReason::Auth);
     source.log_refusal(text, "");
     frame::refusal(

@@ -66,7 +66,7 @@ impl std::fmt::Debug for Reply {
 
 impl Reply {
     /// Answers a message that does not reach a session.
-    fn without_session(source: &MessageSource, reply: &wire::ServerToAgent) -> Self {
+    pub(super) fn without_session(source: &MessageSource, reply: &wire::ServerToAgent) -> Self {
         Self::Ready((encode(source.transport(), reply), Attachment::Unchanged))
     }
 
@@ -141,7 +141,8 @@ fn serve(
         let guard = agent.message_lock.try_lock().ok();
         // A poll that overlaps another one must not be used to measure the agent's message interval.
         let sequence = guard.is_some().then_some(arrival.incoming.message.sequence_num);
-        last_seen::record(server, uid, &mut state, source, kind, sequence, now);
+        last_seen::record(server, uid, &mut state, source, sequence, now);
+        last_seen::update_expectation(&mut state, source, kind, arrival.incoming.message.capabilities);
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival, now);
         }

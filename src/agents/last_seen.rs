@@ -13,7 +13,7 @@ use super::agent::{Agent, ConnectionState};
 use super::server::AgentServer;
 use super::source::MessageSource;
 
-/// Records the arrival of a message and updates whether heartbeats are expected.
+/// Records the arrival of a message.
 ///
 /// `sequence` is the message's sequence number, or `None` if the message must not be used to measure the interval.
 pub fn record(
@@ -21,7 +21,6 @@ pub fn record(
     uid: InstanceUid,
     state: &mut ConnectionState,
     source: &MessageSource,
-    kind: MessageKind,
     sequence: Option<u64>,
     now: BootTime,
 ) {
@@ -33,17 +32,21 @@ pub fn record(
     if is_consecutive && previous_connection == source.connection() {
         let silent_ms = match state.last_seen {
             BootTime::ZERO => estimate_silence_ms(server, uid),
-            last_seen => now.ms_since(last_seen),
+            _ => now.ms_since(state.silent_since()),
         };
         state.intervals.record(silent_ms);
     }
     state.last_seen = now;
-    state.alive_at = now;
     state.seen_at = wall_time;
+}
+
+/// Updates whether heartbeats are expected, after a message with these `capabilities`. They are 0 if unchanged.
+pub fn update_expectation(state: &mut ConnectionState, source: &MessageSource, kind: MessageKind, capabilities: u64) {
+    // The session has not seen the message yet, and it may be the agent's last.
+    let capabilities = if capabilities == 0 { state.session.capabilities() } else { capabilities };
     state.heartbeat_count = state.heartbeat_count.saturating_add(u8::from(kind == MessageKind::Heartbeat));
-    state.expects_heartbeats = source.transport() == Transport::Http
-        || state.heartbeat_count >= 2
-        || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
+    state.expects_heartbeats =
+        source.transport() == Transport::Http || state.heartbeat_count >= 2 || capabilities & REPORTS_HEARTBEAT != 0;
 }
 
 /// For an agent whose session was released as lost, estimates how long it has been silent. Returns 0 for other agents.
@@ -59,19 +62,14 @@ fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     })
 }
 
-/// Records a pong on the agent's socket.
-pub fn record_pong(server: &AgentServer, agent: &Agent, connection: ConnectionKey) {
+/// Whether an agent no longer uses the socket `connection`, or has missed its heartbeats for two windows.
+pub fn has_left_socket(server: &AgentServer, agent: &Agent, connection: ConnectionKey) -> bool {
     let now = server.clock.boot_time();
     agent.with(|state| {
-        let is_linked = state.ownership.uses(connection);
-        if is_linked {
-            state.alive_at = now;
-        }
-        // Pongs keep an agent from going stale only if no heartbeats are expected.
-        if is_linked && !state.expects_heartbeats {
-            state.last_seen = now;
-        }
-    });
+        let window_ms = state.intervals.window_ms(server.settings.heartbeat_window_ms);
+        let is_silent = now.ms_since(state.last_seen) > window_ms.saturating_mul(2);
+        !state.ownership.uses(connection) || state.expects_heartbeats && is_silent
+    })
 }
 
 /// Keeps a polling agent from going stale during a retry delay that the server requested
@@ -84,4 +82,31 @@ pub fn extend_deadline(server: &AgentServer, agent: &Agent, wait: Duration) {
             state.last_seen = state.last_seen.max(until);
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestAgent, TestNodes, run};
+
+    #[test]
+    fn the_first_message_starts_the_heartbeat_window_and_pongs_count_only_without_heartbeats() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            let (mut beating, mut quiet) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
+            beating.capabilities |= REPORTS_HEARTBEAT;
+            beating.connect().await;
+            quiet.connect().await;
+            nodes.freeze_clock();
+            nodes.advance(3 * server.settings.heartbeat_window_ms);
+            for (client, is_dead) in [(beating, true), (quiet, false)] {
+                client.wake.record_pong(server.clock.boot_time());
+                let presence = server.presence(client.uid).unwrap();
+                assert_eq!((presence.expects_heartbeats, presence.silent_ms > 0), (is_dead, is_dead));
+                let agent = server.registry.get(client.uid).unwrap();
+                assert_eq!(has_left_socket(server, &agent, client.source.connection()), is_dead);
+            }
+        });
+    }
 }

@@ -27,6 +27,7 @@ pub mod enrollment;
 pub mod exchange;
 pub mod forward;
 pub mod full_states;
+mod gateway;
 pub mod identity;
 pub mod interval;
 pub mod labels;

@@ -113,7 +113,7 @@ impl Registry {
             connected: state.ownership.is_connected(),
             transport: state.transport,
             seen_at: state.seen_at,
-            silent_ms: state.intervals.scaled_silence_ms(now.ms_since(state.last_seen), window_ms),
+            silent_ms: state.intervals.scaled_silence_ms(now.ms_since(state.silent_since()), window_ms),
             expects_heartbeats: state.expects_heartbeats,
         }))
     }

@@ -32,6 +32,7 @@ pub(super) fn apply(
         perform(server, uid, state, *action);
     }
     if !state.ownership.is_connected() {
+        state.last_seen = state.silent_since();
         state.socket = None;
         state.pending_description = None;
     }

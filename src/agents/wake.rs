@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use ampora_raft::ids::InstanceUid;
+use ampora_time::BootTime;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
@@ -17,6 +18,8 @@ pub struct SocketWakeup {
     pending: AtomicBool,
     state: Mutex<PendingWakeups>,
     waker: AtomicWaker,
+    /// Boot time of the last ping or pong. It is stored once for all agents of the socket.
+    last_pong: Mutex<BootTime>,
 }
 
 #[derive(Debug, Default)]
@@ -65,6 +68,16 @@ impl SocketWakeup {
     /// Signals that the socket's token was revoked.
     pub fn revoke(&self) {
         self.signal(|state| state.revoked = true);
+    }
+
+    /// Records a ping or pong from the other end.
+    pub fn record_pong(&self, now: BootTime) {
+        *self.last_pong.lock() = now;
+    }
+
+    /// Returns the boot time of the last ping or pong, or zero if there was none.
+    pub fn last_pong(&self) -> BootTime {
+        *self.last_pong.lock()
     }
 
     fn signal(&self, update: impl FnOnce(&mut PendingWakeups)) {

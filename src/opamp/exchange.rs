@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
 use bytes::Bytes;
-use http::HeaderMap;
+use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 /// The client at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +38,33 @@ pub enum AuthFailure {
     Unknown,
     /// The client failed too often and may retry after this many seconds.
     TooMany(u64),
+}
+
+impl AuthFailure {
+    /// Returns the status of the refusal: 401 (C-283), or 429 after repeated failures (C-290).
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::Unknown => StatusCode::UNAUTHORIZED,
+            Self::TooMany(_) => StatusCode::TOO_MANY_REQUESTS,
+        }
+    }
+
+    /// Returns the header that accompanies the status (C-284).
+    pub fn header(self) -> (HeaderName, HeaderValue) {
+        match self {
+            Self::Unknown => (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\"")),
+            Self::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
+        }
+    }
+
+    /// Returns the text for the log, given the headers of the request.
+    pub fn log_text(self, headers: &HeaderMap) -> &'static str {
+        match self {
+            Self::TooMany(_) => "too many requests without a valid enrollment token",
+            Self::Unknown if headers.contains_key(AUTHORIZATION) => "its enrollment token is not valid",
+            Self::Unknown => "it sends no enrollment token",
+        }
+    }
 }
 
 /// The reason why a WebSocket closed.
@@ -77,7 +105,7 @@ pub enum Push {
 /// The reply to one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageReply {
-    /// The reply, framed for the transport.
+    /// The reply, framed for the transport. On a WebSocket, it is empty if the reply follows later as a push.
     pub bytes: Bytes,
     /// Whether the message was malformed. A client that sends many malformed messages is throttled (C-298).
     pub malformed: bool,
@@ -137,7 +165,7 @@ pub trait AgentConnection: Send + Sync + 'static {
     fn has_push(&self) -> bool;
 
     /// Polls until a push may be pending.
-    fn poll_push(&self, cx: &mut Context<'_>) -> Poll<()>;
+    fn poll_push(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
     /// Takes the next push; `None` if it has become unnecessary. The future always runs to
     /// completion.

@@ -23,3 +23,4 @@ pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
+pub use route::is_from_browser;

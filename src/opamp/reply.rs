@@ -4,7 +4,7 @@
 //! (C-307).
 
 use bytes::Bytes;
-use http::header::{ALLOW, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, UPGRADE, VARY, WWW_AUTHENTICATE};
+use http::header::{ALLOW, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, UPGRADE, VARY};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 
@@ -45,21 +45,14 @@ pub(super) fn unanswered(retry_after_seconds: u64) -> Response<Full<Bytes>> {
     response
 }
 
-/// Builds the 401 for an invalid token (C-283, C-284), or the 429 after repeated failures (C-290).
+/// Builds the response to a failed authentication.
 pub(super) fn denied(failure: AuthFailure) -> Response<Full<Bytes>> {
-    let (status, text) = match failure {
-        AuthFailure::Unknown => {
-            (StatusCode::UNAUTHORIZED, "agents need an enrollment token: Authorization: Bearer amp_...")
-        }
-        AuthFailure::TooMany(_) => {
-            (StatusCode::TOO_MANY_REQUESTS, "too many requests without a valid enrollment token, retry later")
-        }
+    let text = match failure {
+        AuthFailure::Unknown => "agents need an enrollment token: Authorization: Bearer amp_...",
+        AuthFailure::TooMany(_) => "too many requests without a valid enrollment token, retry later",
     };
-    let mut response = text_and_close(status, text);
-    let (name, value) = match failure {
-        AuthFailure::Unknown => (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\"")),
-        AuthFailure::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
-    };
+    let mut response = text_and_close(failure.status(), text);
+    let (name, value) = failure.header();
     response.headers_mut().insert(name, value);
     response
 }

@@ -7,13 +7,13 @@ use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
 use ampora_proto::excerpt::excerpt;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
+use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
 
 use super::admission::Overloaded;
-use super::exchange::{AgentHandler, AuthFailure, ClientInfo};
+use super::exchange::{AgentHandler, ClientInfo};
 use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
 
@@ -55,7 +55,7 @@ pub(super) async fn respond<A: AgentHandler>(
         Ok(token) => token,
         Err(failure) => {
             connection.refund();
-            log_refusal(client, failure_log_text(failure, headers));
+            log_refusal(client, failure.log_text(headers));
             return reply::denied(failure);
         }
     };
@@ -88,15 +88,6 @@ pub(super) async fn respond<A: AgentHandler>(
         }
         Method::GET => reply::upgrade_required(),
         _ => reply::wrong_method(),
-    }
-}
-
-/// Returns the log text for an authentication failure.
-fn failure_log_text(failure: AuthFailure, headers: &HeaderMap) -> &'static str {
-    match failure {
-        AuthFailure::TooMany(_) => "too many requests without a valid enrollment token",
-        AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => "its enrollment token is not valid",
-        AuthFailure::Unknown => "it sends no enrollment token",
     }
 }
 
@@ -143,7 +134,7 @@ async fn handle_poll<A: AgentHandler>(
 ///
 /// If tokens are not required, the port is protected only by being on a private network. Web pages must not reach
 /// it through a browser in that network, even through DNS rebinding.
-fn is_from_browser(headers: &HeaderMap) -> bool {
+pub fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
 }
 

@@ -242,7 +242,7 @@ where
             let delay_ms = self.limiter.record(SystemClock.boot_time());
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
-        self.write(response.bytes).await
+        if response.bytes.is_empty() { Ok(()) } else { self.write(response.bytes).await }
     }
 
     async fn push(&mut self) -> Result<(), CloseReason> {

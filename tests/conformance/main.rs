@@ -49,6 +49,8 @@ fn main() -> ExitCode {
         .iter()
         .chain(rows::FLOOD_TESTS)
         .chain(rows::FORGOTTEN_AGENT_TESTS)
+        .chain(rows::GATEWAY_TESTS)
+        .chain(rows::SHARE_TESTS)
         .chain(rows::NEW_AGENT_TESTS);
     trials.extend(extra_tests.map(|(name, run)| recording_trial(name, *run, &results)));
     args.test_threads = args.test_threads.or(Some(PARALLEL_TESTS));

@@ -7,7 +7,6 @@ use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
 use crate::agent::Agent;
 use crate::delivery::hand_over;
-use crate::last_seen::record_pong;
 use crate::server::AgentServer;
 use crate::testing::{TestAgent, TestNodes, run, until};
 use crate::transitions;
@@ -131,7 +130,7 @@ fn a_late_claim_of_a_live_connection_wins() {
         let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         nodes.advance(1);
-        record_pong(nodes.node(1), &agent, late.source.connection());
+        late.wake.record_pong(nodes.node(1).clock.boot_time());
         until(|| nodes.owner(late.uid) == Some(1)).await;
         until(|| agent.with(|state| state.ownership.is_owned())).await;
     });

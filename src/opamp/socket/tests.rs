@@ -35,7 +35,7 @@ impl AgentConnection for StallingHandler {
         false
     }
 
-    fn poll_push(&self, _: &mut Context<'_>) -> Poll<()> {
+    fn poll_push(&mut self, _: &mut Context<'_>) -> Poll<()> {
         Poll::Pending
     }
 

@@ -13,6 +13,7 @@ mod first_contact;
 mod floods;
 mod forgotten;
 mod g_capabilities;
+mod gateways;
 mod h_replies;
 mod i_sequence;
 mod i_status;
@@ -26,6 +27,7 @@ mod p_liveness;
 mod q_packages;
 mod r_commands;
 mod s_custom;
+mod shares;
 mod t_components;
 mod u_connection;
 mod u_duplicates;
@@ -42,6 +44,8 @@ pub(crate) use extra::EXTRA_TESTS;
 pub(crate) use first_contact::NEW_AGENT_TESTS;
 pub(crate) use floods::FLOOD_TESTS;
 pub(crate) use forgotten::FORGOTTEN_AGENT_TESTS;
+pub(crate) use gateways::GATEWAY_TESTS;
+pub(crate) use shares::SHARE_TESTS;
 
 use crate::row::Row;
 
