@@ -78,7 +78,7 @@ pub struct Malformed {
     pub detail: Option<String>,
     /// The reply: only the uid and a `BadRequest` error (C-086).
     pub reply: Box<wire::ServerToAgent>,
-    /// The custom message, if the only fault is that there is no uid at all. Gateways send such messages for themselves.
+    /// The custom message, if the only fault is a missing uid. Gateways send such messages for themselves.
     pub custom_message: Option<wire::CustomMessage>,
 }
 

@@ -89,7 +89,7 @@ impl ConnectionState {
         self.socket.as_ref().map_or(self.last_seen, |socket| socket.last_pong().max(self.last_seen))
     }
 
-    /// Returns the boot time from which the agent's silence is measured. Pongs count only if no heartbeats are expected.
+    /// Returns the boot time from which silence is measured. Pongs count only if no heartbeats are expected.
     pub fn silent_since(&self) -> BootTime {
         if self.expects_heartbeats { self.last_seen } else { self.alive_at() }
     }

@@ -4,7 +4,7 @@
 //! arrives, and comes from a *pool* of which no consumer gets more than its share. A message that does not fit waits,
 //! and may time out.
 //!
-//! Partial messages could fill a share and all wait for more. To prevent this deadlock, a part of the budget is set aside
+//! Partial messages could fill a share and all wait for more. To prevent this deadlock, some memory is set aside
 //! as *lanes*, each of which fits a message of the maximum size. A consumer gets one lane at a time, for its oldest
 //! waiting message, so a consumer that stalls cannot keep the messages of the others from completing.
 
@@ -99,7 +99,7 @@ impl Ledger {
         if let Some(Grant::Pool(bytes)) = self.grants.get(&ticket) { *bytes } else { 0 }
     }
 
-    /// Raises the grant of a message to `bytes`, or moves the message to a lane. Returns `false` if neither is possible.
+    /// Raises the grant of a message to `bytes`, or moves the message to a lane. Returns `false` if neither fits.
     fn grow(&mut self, consumer: &Consumer, ticket: Ticket, bytes: usize) -> bool {
         let held = self.pool_bytes(ticket);
         let grant = if self.pool.take(consumer, bytes.saturating_sub(held)) {

@@ -16,7 +16,7 @@ pub(super) const PENDING_MAX: usize = 4096;
 /// The number of pending connections above which the shorter timeout applies.
 pub(super) const PENDING_BUSY: usize = PENDING_MAX / 2;
 
-/// A consumer's share of `opamp.max_connections` and of [`MULTIPLEXED_POLLS_MAX`]. It is high because a whole fleet often
+/// A consumer's share of `opamp.max_connections` and of [`MULTIPLEXED_POLLS_MAX`]. It is high because a fleet often
 /// has a single token.
 pub(super) const SHARE_PERCENT: usize = 95;
 

@@ -51,7 +51,7 @@ impl Gateway {
         Box::new(Self { address, admissions: Admissions::new(), tokens: BTreeSet::new(), ticks })
     }
 
-    /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] will return it.
+    /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] returns it.
     pub(crate) fn answer(
         &mut self,
         server: &AgentServer,

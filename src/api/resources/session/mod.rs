@@ -207,8 +207,8 @@ async fn create_link(
     Ok((StatusCode::CREATED, Json(rest::LoginLink { expires_at, url })))
 }
 
-/// Stores a new session or link in `parent_scope`, so that it can end with its parent. Without a parent, it is stored in
-/// the fleet, or in this node's memory if the log is unavailable.
+/// Stores a new session or link in `parent_scope`, so that it can end with its parent. Without a parent, it is stored
+/// in the fleet, or in this node's memory if the log is unavailable.
 ///
 /// `make_change` receives the ticket's hash and the current time.
 async fn issue_ticket(
