@@ -10,7 +10,7 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
-use crate::proposal::{ByOperator, PutRolloutRules};
+use crate::proposal::{ByOperator, ProposerKind, PutRolloutRules};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
@@ -86,35 +86,9 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 const UNCOUNTED_KINDS: [&str; 6] =
     ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence", "StartRollout"];
 
-/// The kinds of proposals that can leave an audit record.
-const AUDITED_KINDS: &[&str] = &[
-    "CreateVersion",
-    "PutGroup",
-    "DeleteGroup",
-    "CreateDispatch",
-    "CancelDispatch",
-    "PutToken",
-    "CreateToken",
-    "DeleteToken",
-    "ChangeBrowserSessions",
-    "CreateEnrollmentToken",
-    "DeleteEnrollmentToken",
-    "NoteRead",
-    "NoteVersionRead",
-    "DeleteJoinToken",
-    "SetLabels",
-    "ForgetAgent",
-    "LiftQuarantine",
-    "RevertGroup",
-    "NoteSnapshot",
-    "CreateJoinToken",
+/// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
+const AUDITED_SYSTEM_KINDS: &[&str] = &[
     "RedeemJoinToken",
-    "RemoveNode",
-    "SetFeatureLevel",
-    "SetMemberRole",
-    "TransferLeader",
-    "SteerRollout",
-    "DeleteConfiguration",
     // These two can cause a quarantine.
     "NodeBatch",
     "MoveRollout",
@@ -127,6 +101,7 @@ const AUDITED_KINDS: &[&str] = &[
 #[test]
 fn any_log_preserves_the_invariants() {
     let (effective, audited) = (KindCounts::default(), KindCounts::default());
+    let must_be_audited = Mutex::new(BTreeSet::from_iter(AUDITED_SYSTEM_KINDS.iter().copied()));
     let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
     // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
     let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
@@ -147,6 +122,10 @@ fn any_log_preserves_the_invariants() {
             }
             let applied = checked.apply(&entry);
             count_kind(&effective, &audited, &entry, &applied);
+            let proposal = entry.proposal.inner();
+            if proposal.proposer() == ProposerKind::Operator {
+                must_be_audited.lock().unwrap().insert(proposal.name());
+            }
         }
         Ok(())
     });
@@ -159,7 +138,7 @@ fn any_log_preserves_the_invariants() {
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
     let audited = audited.into_inner().unwrap();
     let kinds: BTreeSet<_> = audited.keys().copied().collect();
-    assert_eq!(kinds, AUDITED_KINDS.iter().copied().collect(), "kinds that left a record: {audited:?}");
+    assert_eq!(kinds, must_be_audited.into_inner().unwrap(), "kinds that left a record: {audited:?}");
 }
 
 proptest! {
