@@ -48,7 +48,9 @@ impl Fleet {
         if has_rows && !has_meta {
             return Err(contradiction(RowKey::Meta, "it is missing"));
         }
-        fleet.check_keys()?;
+        if let Some(key) = fleet.first_misfiled_row() {
+            return Err(LoadError::KeyMismatch(key));
+        }
         fleet.build_indices();
         fleet.check_agents()?;
         fleet.check_configurations()?;
@@ -57,27 +59,6 @@ impl Fleet {
         fleet.check_audit()?;
         fleet.check_cluster()?;
         Ok(fleet)
-    }
-
-    /// Checks that each record that contains its key is stored under that key.
-    fn check_keys(&self) -> Result<(), LoadError> {
-        let misfiled = [
-            self.nodes.misfiled(|node| node.id),
-            self.agents.misfiled(|agent| agent.uid),
-            self.configurations.misfiled(|configuration| Arc::clone(&configuration.name)),
-            self.groups.misfiled(|group| Arc::clone(&group.name)),
-            self.dispatches.misfiled(|dispatch| dispatch.id),
-            self.deliveries.misfiled(|delivery| (delivery.dispatch, delivery.agent)),
-            self.tokens.misfiled(|token| Arc::clone(&token.id)),
-            self.enrollment_tokens.misfiled(|token| Arc::clone(&token.id)),
-            self.enrollments.misfiled(|enrollment| enrollment.agent),
-            self.rollouts.misfiled(|rollout| Arc::clone(&rollout.group)),
-            self.leases.misfiled(|lease| Arc::clone(&lease.name)),
-            self.peers.misfiled(|peer| peer.id),
-            self.join_tokens.misfiled(|token| Arc::clone(&token.id)),
-            self.rollout_records.misfiled(|record| record.id),
-        ];
-        misfiled.into_iter().flatten().next().map_or(Ok(()), |key| Err(LoadError::KeyMismatch(key)))
     }
 
     fn build_indices(&mut self) {
@@ -233,4 +214,19 @@ pub(super) fn counts_agree(dispatch: &Dispatch, counted: Counts) -> bool {
 /// Builds the error for a row that is inconsistent with other rows.
 pub(super) fn contradiction(key: RowKey, what: &'static str) -> LoadError {
     LoadError::Inconsistent { key, what }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::Configuration;
+
+    #[test]
+    fn a_record_under_another_key_is_rejected() {
+        let key = RowKey::Configuration("a".into());
+        let record = Configuration { name: "b".into(), versions: Vec::new(), newest: 0 };
+        let rows = [(RowKey::Meta, Row::Meta(Arc::default())), (key.clone(), Row::Configuration(Arc::new(record)))];
+        let error = Fleet::load(rows.into_iter()).unwrap_err();
+        assert!(matches!(&error, LoadError::KeyMismatch(found) if *found == key), "{error}");
+    }
 }

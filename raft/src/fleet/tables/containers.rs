@@ -40,9 +40,12 @@ pub(super) trait Container<R: Record> {
     fn load(&mut self, key: R::Key, record: Arc<R>) -> bool;
 }
 
-/// Records in memory, sorted by key.
+/// Records in memory, sorted by key. Each part of the key is also a field of the record, with the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::fleet) struct Table<R: Record>(Lookup<R::Key, Arc<R>>);
+
+/// A [`Table`] whose records do not contain their keys.
+pub(super) type Keyless<R> = Table<R>;
 
 impl<R: Record> Default for Table<R> {
     fn default() -> Self {
@@ -125,7 +128,7 @@ impl<R: Record> Table<R> {
     }
 
     /// Returns the key of a row whose record names a different key, according to `key_of`.
-    pub(in crate::fleet) fn misfiled(&self, key_of: fn(&R) -> R::Key) -> Option<RowKey> {
+    pub(super) fn misfiled(&self, key_of: fn(&R) -> R::Key) -> Option<RowKey> {
         let (key, _) = self.iter().find(|(key, record)| key_of(record) != **key)?;
         Some(R::row_key(key.clone()))
     }

@@ -6,12 +6,14 @@
 /// - The containers are in [`super::containers`]. A container for one record has no key.
 /// - Each field of the key implements [`super::key::Key`].
 /// - `parts` is [`super::RowKind::parts_max`].
-/// - A line may end with `on_restore: clear`. A cluster that starts from a backup then starts without these rows.
+/// - `on_restore: clear` may follow. A cluster that starts from a backup then starts without these rows.
+/// - `user_data: "plural noun"` may follow. A node that has such rows then joins another cluster only if an operator
+///   agrees to discard them.
 macro_rules! tables {
     ($(
         $(#[$doc:meta])+
         $number:literal $field:ident: $container:ident<$record:ty> as $variant:ident $(($($part:ident: $key:ty),+))?,
-        parts: $parts:literal $(, on_restore: $on_restore:ident)?;
+        parts: $parts:literal $(, on_restore: $on_restore:ident)? $(, user_data: $noun:literal)?;
     )+) => {
         use self::containers::{Container, Record};
         use self::key::Key;
@@ -122,6 +124,16 @@ macro_rules! tables {
                 }
             }
 
+            /// Returns the key of the first row whose record contains a different key.
+            pub(super) fn first_misfiled_row(&self) -> Option<RowKey> {
+                [$(declare::misfiled!($container, self.$field $($(, $part)+)?)),+].into_iter().flatten().next()
+            }
+
+            /// Returns the noun of the first table that is marked as `user_data` and has a row.
+            pub fn first_kind_of_user_data(&self) -> Option<&'static str> {
+                [$($(self.$field.rows().next().map(|_| $noun),)?)+].into_iter().flatten().next()
+            }
+
             /// Clears the tables that a new cluster does not take over from a backup.
             pub(super) fn clear_for_restore(&mut self, cx: &mut super::Context<'_>) {
                 $($(self.$field.$on_restore(cx);)?)+
@@ -130,4 +142,17 @@ macro_rules! tables {
     };
 }
 
-pub(super) use tables;
+/// Finds a row whose record contains a different key. Only the records of a `Table` contain their keys.
+macro_rules! misfiled {
+    (Table, $table:expr, $part:ident) => {
+        $table.misfiled(|record| Clone::clone(&record.$part))
+    };
+    (Table, $table:expr, $($part:ident),+) => {
+        $table.misfiled(|record| ($(Clone::clone(&record.$part)),+))
+    };
+    ($container:ident, $table:expr $(, $part:ident)*) => {
+        None
+    };
+}
+
+pub(super) use {misfiled, tables};

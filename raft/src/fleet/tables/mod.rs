@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::containers::{OnDisk, Required, Single, Table};
+use self::containers::{Keyless, OnDisk, Required, Single, Table};
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::records::*;
 
@@ -21,29 +21,29 @@ declare::tables! {
     /// A registered node.
     1 nodes: Table<Node> as Node(id: NodeId), parts: 1;
     /// An agent.
-    2 agents: Table<AgentRecord> as Agent(uid: InstanceUid), parts: 3;
+    2 agents: Table<AgentRecord> as Agent(uid: InstanceUid), parts: 3, user_data: "agents";
     /// A configuration with the list of its versions.
-    3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130;
+    3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130, user_data: "configurations";
     /// The metadata of a body.
-    4 bodies: Table<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
+    4 bodies: Keyless<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
     /// A part of a body.
     5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
     /// A group with its variables.
-    6 groups: Table<Group> as Group(name: Arc<str>), parts: 15;
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 15, user_data: "groups";
     /// A dispatch.
-    7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9;
+    7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9, user_data: "dispatches";
     /// The delivery of a dispatch to one agent.
     8 deliveries: Table<Delivery> as Delivery(dispatch: DispatchId, agent: InstanceUid), parts: 1;
     /// An API token.
     9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
     /// The outcome of a request with an idempotency key.
-    10 idempotency_keys: Table<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 10;
+    10 idempotency_keys: Keyless<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 10;
     /// The head of the audit chain.
     11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
     /// An audit record.
     12 audit_records: OnDisk<AuditRecord> as Audit(seq: u64), parts: 2;
     /// An enrollment token.
-    13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2;
+    13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2, user_data: "enrollment tokens";
     /// The enrollment of an agent.
     14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
     /// The rollout state of a group.
@@ -51,29 +51,29 @@ declare::tables! {
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
     /// The liveness lease of a node.
-    17 liveness: Table<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
+    17 liveness: Keyless<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
     /// A named lease.
     18 leases: Table<Lease> as Lease(name: Arc<str>), parts: 1, on_restore: clear;
     /// The difference between deadline time and fleet time.
     19 downtime: Single<Downtime> as Downtime, parts: 1;
     /// The address and key of a node.
-    20 peers: Table<Peer> as Peer(node: NodeId), parts: 1, on_restore: clear;
+    20 peers: Table<Peer> as Peer(id: NodeId), parts: 1, on_restore: clear;
     /// A join token.
     21 join_tokens: Table<JoinToken> as JoinToken(id: Arc<str>), parts: 1, on_restore: clear;
     /// The node ids that have been used, and the grace period after an election.
     22 cluster_head: Single<ClusterHead> as ClusterHead, parts: 1;
     /// The fact that a node was demoted or removed.
-    23 member_notes: Table<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
+    23 member_notes: Keyless<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
     /// The log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// The record of one rollout.
     25 rollout_records: Table<RolloutRecord> as RolloutRecord(id: RolloutId), parts: 3;
     /// The browser sessions of an API token. Their users may have signed out since a backup was taken.
-    26 browser_sessions: Table<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
+    26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
     /// The silence of a connected agent.
-    27 silences: Table<Silence> as Silence(agent: InstanceUid), parts: 1;
+    27 silences: Keyless<Silence> as Silence(agent: InstanceUid), parts: 1;
     /// The links to other clusters.
-    28 regions: Single<Regions> as Regions, parts: 40;
+    28 regions: Single<Regions> as Regions, parts: 40, user_data: "regions";
     /// The last scheduled backup.
     29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
 }

@@ -226,15 +226,5 @@ fn first_kind_of_user_data(view: &View) -> Option<&'static str> {
     let fleet = &view.fleet;
     // Every node starts with one admin token.
     let has_extra_tokens = fleet.tokens_after(None).nth(1).is_some();
-    [
-        (fleet.agent_records_len() > 0, "agents"),
-        (fleet.configurations(None).next().is_some(), "configurations"),
-        (fleet.groups(None).next().is_some(), "groups"),
-        (fleet.dispatches(None).next().is_some(), "dispatches"),
-        (has_extra_tokens, "tokens"),
-        (*fleet.regions() != Arc::default(), "regions"),
-        (fleet.enrollment_tokens(None).next().is_some(), "enrollment tokens"),
-    ]
-    .into_iter()
-    .find_map(|(is_present, kind)| is_present.then_some(kind))
+    fleet.first_kind_of_user_data().or(has_extra_tokens.then_some("tokens"))
 }

@@ -192,6 +192,9 @@ async fn only_a_standalone_node_can_join_and_existing_data_requires_the_discard_
     let body = json!({"peer_address": "h:1", "token": token});
     let refused = app.post_cluster("/join", body.clone()).await.problem(409, "holds_data");
     assert!(refused["detail"].as_str().unwrap().contains("holds tokens"), "{refused}");
+    app.upload_version("edge", "a: 1\n").await;
+    let refused = app.post_cluster("/join", body).await.problem(409, "holds_data");
+    assert!(refused["detail"].as_str().unwrap().contains("holds configurations"), "{refused}");
     assert_eq!(app.join_request(), None);
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
     let response = app.post_cluster("/join", discard.clone()).await.ok(202);
