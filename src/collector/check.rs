@@ -89,7 +89,7 @@ impl Pipeline {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 pub enum Unchecked {
     /// A file could not be read, or no file is meant for a collector.
-    #[strum(to_string = "everything except the syntax")]
+    #[strum(to_string = "everything except the YAML syntax")]
     Content,
     /// The settings of components and of the collector's own telemetry.
     #[strum(to_string = "the settings of components and of service::telemetry")]

@@ -52,9 +52,7 @@ pub struct UnreadableFile {
 
 /// Checks the YAML files of a version, merged as a collector would receive them.
 pub fn check_files(files: &Files) -> CheckedFiles {
-    let is_yaml = |file: &File| FileFormat::of(&file.content_type) == FileFormat::Yaml;
-    // A supervisor merges every file, whatever its content type.
-    let is_merged: Vec<_> = files.iter().map(|file| is_yaml(file) || yaml::read(&file.body).is_ok()).collect();
+    let is_merged: Vec<_> = files.iter().map(is_checked_as_yaml).collect();
     let sources = files.iter().zip(&is_merged);
     let sources = sources
         .map(|(file, &is_merged)| SourceFile { name: &file.name, body: if is_merged { &file.body } else { &[] } });
@@ -85,6 +83,17 @@ pub fn check_files(files: &Files) -> CheckedFiles {
         ..CheckedConfiguration::default()
     };
     CheckedFiles { report, required: found.required_components }
+}
+
+fn is_yaml(file: &File) -> bool {
+    FileFormat::of(&file.content_type) == FileFormat::Yaml
+}
+
+/// Returns whether a file may be meant for a supervisor, which reads every file as YAML, whatever its content type.
+fn is_checked_as_yaml(file: &File) -> bool {
+    // Some JSON is not YAML to a collector, such as the escape `\/`.
+    let has_pipelines = |json: Value| json.pointer("/service/pipelines").is_some();
+    is_yaml(file) || yaml::read(&file.body).is_ok() || serde_json::from_slice(&file.body).is_ok_and(has_pipelines)
 }
 
 /// Converts a finding of the checker into its API representation. Looks up the file name in `files`, and redacts
@@ -164,5 +173,11 @@ mod tests {
             assert!(rules(&[other]).is_empty(), "{other:?}");
             assert_eq!(rules(&[("a.yaml", collector), other]), [format!("foreign_file {}", other.0)]);
         }
+    }
+
+    #[test]
+    fn json_for_a_collector_must_also_be_yaml() {
+        assert_eq!(rules(&[("a.json", r#"{"service": {"pipelines": {"logs\/a": {}}}}"#)]), ["invalid_yaml a.json"]);
+        assert!(rules(&[("a.json", r#"{"path": "a\/b"}"#)]).is_empty());
     }
 }

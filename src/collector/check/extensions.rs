@@ -41,7 +41,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
 
 /// Returns whether the setting at a path holds the ID of an extension, or a list of them.
 fn names_extension(path: &[&str]) -> bool {
-    let is_file_encoding = matches!(path, ["exporters", id, "encoding"] if id.split('/').next() == Some("file"));
+    let is_file_encoding = matches!(path, ["exporters", id, "encoding"] if *id == "file" || id.starts_with("file/"));
     is_file_encoding
         || matches!(
             path,

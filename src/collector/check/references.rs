@@ -32,7 +32,7 @@ fn references(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn check(root: &YamlNode, findings: &mut Findings, unchecked: &mut BTreeSet<Unchecked>) {
     let has_own_syntax = root.get(CONFIG_SOURCES).is_some();
     walk(root, &mut Vec::new(), &mut |path, node| {
-        if has_variable(path.last().unwrap_or(&"")) || has_reference(node) {
+        if has_reference(node) || node.entries().iter().any(|(key, _)| has_reference(key)) {
             unchecked.insert(Unchecked::References);
         }
         if let Some(problem) =
