@@ -233,6 +233,23 @@ fn messages_say_how_to_mend_the_mistake() {
 }
 
 #[test]
+fn connectors_need_their_own_id_fitting_signals_and_no_way_back() {
+    for (from, to, rule) in [
+        ("debug: {}", "debug: {}, forward: ", "ambiguous_id"),
+        ("{otlp: ,", "{otlp: , forward: ,", "ambiguous_id"),
+        ("traces/2", "metrics", "unsupported_signal"),
+        ("    traces/2", "    logs: {receivers: [forward], exporters: [debug]}\n    traces/2", "unsupported_signal"),
+        ("kafka", "file_log", "unsupported_signal"),
+        ("[otlp/x]", "[otlp/x, forward]", "connector_cycle"),
+    ] {
+        assert_eq!(violated_rules(&COMPLETE.replace(from, to)), [rule], "{to}");
+    }
+    let back = COMPLETE.replace("{forward: }", "{forward: , forward/2: }").replace("[otlp, ", "[otlp, forward/2, ");
+    let [(message, ..)] = &errors(&back.replace("[otlp/x]", "[otlp/x, forward/2]"))[..] else { panic!("{back}") };
+    assert_eq!(message, "connectors lead data in a cycle: traces -> traces/2 -> traces");
+}
+
+#[test]
 fn a_cycle_through_an_unknown_connector_is_reported_only_if_it_is_certain() {
     let with_pipelines = |pipelines: &str| {
         violated_rules(&format!(

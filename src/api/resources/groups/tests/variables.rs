@@ -87,7 +87,8 @@ async fn missing_and_invalid_variables_change_nothing() {
 
     let check = app.write(Method::POST, "/configurations/check?group=prod");
     let check = check.raw("text/yaml", "a: ${ampora:site}\nb: ${ampora:zone}");
-    let finding = &check.send().await.ok(200)["findings"][0];
+    // The first finding says that the file is not a collector's.
+    let finding = &check.send().await.ok(200)["findings"][1];
     assert_eq!(finding["rule"], "undefined_variable");
     assert_eq!([&finding["line"], &finding["column"]], [2, 4]);
 }
