@@ -84,10 +84,10 @@ fn check_sides(id: &Id, Sides { inputs, outputs }: &Sides<'_>, findings: &mut Fi
         findings.error("one_sided_connector", id.location, &path, message);
         return;
     }
-    let is_unsupported = |from, to| connects(id, from, to) == Some(false);
-    let message = if let Some(from) = inputs.keys().find(|from| outputs.keys().all(|to| is_unsupported(**from, *to))) {
+    let is_unsupported = |from: &str, to: &str| connects(id, from, to) == Some(false);
+    let message = if let Some(from) = inputs.keys().find(|from| outputs.keys().all(|to| is_unsupported(from, to))) {
         format!("connector {name:?} cannot pass {from} to any pipeline that receives from it")
-    } else if let Some(to) = outputs.keys().find(|to| inputs.keys().all(|from| is_unsupported(*from, **to))) {
+    } else if let Some(to) = outputs.keys().find(|to| inputs.keys().all(|from| is_unsupported(from, to))) {
         format!("connector {name:?} cannot get {to} from any pipeline that exports to it")
     } else {
         return;

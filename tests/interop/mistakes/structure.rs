@@ -1,7 +1,10 @@
 //! Makes each structural mistake for which a collector refuses a file, and compares the check with `otelcol validate`.
 //!
 //! The list follows the collector's source: the resolver and the decoder of `confmap`, the IDs of `component` and
-//! `pipeline`, `otelcol/config.go`, `service/pipelines` and the graph builder.
+//! `pipeline`, `otelcol/config.go`, `service/pipelines` and the graph builder. Only `ambiguous_id` is missing, because no
+//! collector of these tests has a type that is both a connector and a receiver or exporter.
+
+mod nightly;
 
 use std::path::Path;
 use std::process::Command;
