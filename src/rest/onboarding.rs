@@ -40,6 +40,9 @@ pub struct Onboarding {
     /// A reason why the agent might not reach the endpoint.
     pub note: Option<String>,
     pub steps: Vec<OnboardingStep>,
+    /// The `ttl_seconds` of a suitable enrollment token. It is null if new agents of this kind can appear at any time,
+    /// so that the token must not expire. Only an administrator can create such a token.
+    pub token_ttl_seconds: Option<u64>,
 }
 
 /// A file to save or a command to run.

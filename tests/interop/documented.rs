@@ -10,7 +10,7 @@ use super::testbed::{Testbed, pipeline};
 const PAGE: &str = include_str!("../../docs/clients.md");
 
 /// Pipelines to add to examples that define none.
-const PIPELINES: &str = "receivers: {nop: }
+pub(super) const PIPELINES: &str = "receivers: {nop: }
 exporters: {nop: }
 service:
   telemetry: {metrics: {level: none}}
@@ -27,7 +27,7 @@ fn blocks(section: &str) -> Vec<&'static str> {
 }
 
 /// Replaces values in a text. The text must contain each of them.
-fn replace_all(text: &str, values: &[(&str, &str)]) -> String {
+pub(super) fn replace_all(text: &str, values: &[(&str, &str)]) -> String {
     values.iter().fold(text.to_owned(), |text, (old, new)| {
         assert!(text.contains(old), "no {old} in {text}");
         text.replace(old, new)

@@ -24,6 +24,7 @@ mod libraries;
 mod library;
 mod mistakes;
 mod older;
+mod onboarding;
 mod recoveries;
 mod restarts;
 mod schemathesis;

@@ -36,7 +36,7 @@ use crate::resources::tokens::{TokenExpiry, validate_token_name};
 type Labels = Vec<(Arc<str>, Arc<str>)>;
 
 /// Maximum lifetime of a token created with the role operator: 24 hours. Longer lifetimes need the role admin.
-const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
+pub(super) const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-tokens",

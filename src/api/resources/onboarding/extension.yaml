@@ -1,5 +1,6 @@
 extensions:
   opamp:
+    instance_uid: ${file:/etc/otelcol-contrib/instance-uid}
     server:
       ws:
         endpoint: {{endpoint}}

@@ -18,13 +18,13 @@ spec:
         - name: supervisor
           image: YOUR_REGISTRY/collector
           args: [--config, /etc/supervisor/supervisor.yaml]
-          workingDir: /data
+          workingDir: /var/lib/otelcol/supervisor
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/supervisor}
-            - {name: data, mountPath: /data}
+            - {name: data, mountPath: /var/lib/otelcol/supervisor}
       volumes:
         - name: config
           secret: {secretName: supervisor}

@@ -72,6 +72,7 @@ async fn show(
         steps: steps.collect(),
         endpoint,
         needs_token,
+        token_ttl_seconds: texts::token_ttl_seconds(kind),
         note: is_loopback.then(|| LOOPBACK_NOTE.to_owned()),
     }))
 }

@@ -2,7 +2,19 @@
 
 use ampora_rest::onboarding::AgentKind;
 
+use crate::resources::enrollment_tokens::OPERATOR_TTL_SECONDS_MAX;
+
 const SUPERVISOR_CONFIG: &str = include_str!("supervisor.yaml");
+
+const START_COMMANDS: &str = "\
+sudo install -d -m 700 -o \"$(id -un)\" /var/lib/otelcol/supervisor
+opampsupervisor --config supervisor.yaml";
+
+/// Without `instance_uid`, the extension is a new agent after each restart, and an expired token admits no new agents.
+/// The UID is not part of the text, because one text serves many hosts. The extension refuses a line break after it.
+const CREATE_UID_COMMANDS: &str = "\
+file=/etc/otelcol-contrib/instance-uid
+test -s $file || tr -d '\\n' </proc/sys/kernel/random/uuid | sudo install -m 644 /dev/stdin $file";
 
 const ADOPT_COMMANDS: &str = "\
 ampora agents adopt AGENT edge
@@ -22,7 +34,17 @@ const CLIENT_SETTINGS: &str = "\
 WebSocket    {{endpoint}}
 or HTTP      {{http_endpoint}}
 header       Authorization: Bearer {{token}}
-attributes   {{labels}}";
+attributes   {{labels}}
+instance UID generated once for each instance, and stored";
+
+/// Returns how long the enrollment token should admit new agents, or `None` for ever. Known agents are not affected.
+pub(super) fn token_ttl_seconds(kind: AgentKind) -> Option<u64> {
+    match kind {
+        AgentKind::Supervisor | AgentKind::Extension | AgentKind::Client => Some(OPERATOR_TTL_SECONDS_MAX),
+        // Kubernetes adds pods and replaces volumes at any time, and each of them is a new agent.
+        AgentKind::Kubernetes => None,
+    }
+}
 
 /// Returns a short introduction to this kind of agent.
 pub(super) fn about(kind: AgentKind) -> &'static str {
@@ -48,14 +70,15 @@ pub(super) fn steps(kind: AgentKind) -> &'static [(&'static str, &'static str)] 
             ("Save as supervisor.yaml, with the path of your collector", SUPERVISOR_CONFIG),
             (
                 "If a collector already runs here, uncomment config_files and stop that collector",
-                "systemctl disable --now otelcol-contrib",
+                "sudo systemctl disable --now otelcol-contrib",
             ),
-            ("Start the supervisor", "opampsupervisor --config supervisor.yaml"),
+            ("Start the supervisor", START_COMMANDS),
             ("To manage its existing configuration, adopt and assign it, then remove config_files", ADOPT_COMMANDS),
         ],
         AgentKind::Extension => &[
+            ("On each host, give the collector an identity that it keeps", CREATE_UID_COMMANDS),
             ("Add to the configuration of the collector", include_str!("extension.yaml")),
-            ("Restart the collector", "systemctl restart otelcol-contrib"),
+            ("Restart the collector", "sudo systemctl restart otelcol-contrib"),
         ],
         AgentKind::Kubernetes => &[
             ("Save as Dockerfile", DOCKERFILE),

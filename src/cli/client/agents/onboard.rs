@@ -6,6 +6,7 @@ use std::time::Duration;
 use ampora_rest::agents::AgentListQuery;
 use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
+use ampora_rest::problem::Code;
 use clap::Args;
 use serde_json::json;
 
@@ -16,9 +17,6 @@ use crate::client::naming::list_agents;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::{RenderOptions, escape_lines};
 use crate::client::{CommandContext, enrollment};
-
-/// The lifetime of the new enrollment token. It is the maximum that the operator role may request.
-const TOKEN_TTL_SECONDS: u64 = 86_400;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -43,16 +41,11 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     let query = OnboardingQuery { labels: Some(json!(labels).to_string()) };
     let mut reply = context.client.call(SHOW_ONBOARDING.at([args.kind.as_str()]).query(&query)).await?;
     if reply.body.needs_token {
-        let name = format!("onboard {}", args.kind);
-        let body = NewEnrollmentToken { name, uses: None, ttl_seconds: Some(TOKEN_TTL_SECONDS), labels: Some(labels) };
-        let token = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?.body.token;
-        let token =
-            token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
+        let token = create_token(context, args.kind, reply.body.token_ttl_seconds, labels).await?;
         for step in &mut reply.body.steps {
             step.text = step.text.replace("{{token}}", &token);
         }
         reply.json["steps"] = json!(reply.body.steps);
-        print_note("Created an enrollment token. New agents can use it for 24 hours.");
     }
     context.show(&reply, INSTRUCTIONS)?;
     if args.no_wait {
@@ -69,6 +62,27 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Creates the enrollment token for the instructions, and says how long it lasts.
+async fn create_token(
+    context: &CommandContext,
+    kind: AgentKind,
+    ttl_seconds: Option<u64>,
+    labels: BTreeMap<String, String>,
+) -> Result<String, CliError> {
+    let body = NewEnrollmentToken { name: format!("onboard {kind}"), uses: None, ttl_seconds, labels: Some(labels) };
+    let created = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await.inspect_err(|error| {
+        if ttl_seconds.is_none() && error.is_refused_with(Code::Forbidden) {
+            print_note("New agents of this kind can appear at any time, so they need a token that does not expire.");
+        }
+    });
+    let token = created?.body.token;
+    let token = token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
+    let lifetime =
+        ttl_seconds.map_or("until it is revoked".to_owned(), |seconds| format!("for {} hours", seconds / 3_600));
+    print_note(&format!("Created an enrollment token. New agents can enroll with it {lifetime}."));
+    Ok(token)
 }
 
 fn text(onboarding: &Onboarding, _: &RenderOptions) -> String {

@@ -115,7 +115,9 @@ it('`ampora agents onboard` prints a working configuration and waits for the age
     '--data-dir',
     node.directory,
   ])
-  const { extensions, service } = parse(await onboard.prints(/^extensions:.*# 2/ms))
+  const { extensions, service } = parse(await onboard.prints(/^extensions:.*# 3/ms))
+  // The text reads the UID from a file below /etc, which this test must not write.
+  extensions.opamp.instance_uid = crypto.randomUUID()
   const base = listeningOn(0)
   start(COLLECTOR, { ...base, extensions, service: { ...base.service, ...service } })
   const uid = await onboard.prints(/(?<=connected as )[\w-]{36}/)
