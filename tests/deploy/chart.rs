@@ -3,9 +3,10 @@
 use std::process::Command;
 use std::sync::LazyLock;
 
+use ampora_base::config;
 use ampora_test_kit::source;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{items, output, text};
 
@@ -75,10 +76,40 @@ fn impossible_values_are_refused_with_a_reason() {
         ("config.opamp.listen=a", "the chart derives it"),
         ("config.metrics.listen=a", "use the admin listener"),
         ("config.postgres.url=a", "a ConfigMap is not secret"),
+        ("config.Backup.S3.SecretAccessKey=a", "use secret_access_key_file"),
+        ("config.ConnectionStrings.Ampora=a", "a ConfigMap is not secret"),
+        ("admin.service.loadBalancerSourceRanges={10.0.0.0/8}", "needs the type LoadBalancer"),
+        (r"podLabels.app\.kubernetes\.io/name=a", "the chart sets it"),
     ] {
         let error = helm("template", &format!("{MINIMAL},{set}")).expect_err(set);
         assert!(error.contains(reason), "{set}: {error}");
     }
+}
+
+#[test]
+fn no_secret_key_reaches_the_config_map() {
+    // Each secret has a second key that names its file.
+    let is_secret = |name: &&str| config::keys().any(|key| key.name.strip_suffix("_file") == Some(name));
+    let secrets: Vec<_> = config::keys().map(|key| key.name.as_str()).filter(is_secret).collect();
+    assert!(secrets.contains(&"backup.s3.secret_access_key"), "{secrets:?}");
+    for name in secrets {
+        let error = helm("template", &format!("{MINIMAL},config.{name}=a")).expect_err(name);
+        assert!(error.contains("a ConfigMap is not secret"), "{name}: {error}");
+    }
+}
+
+#[test]
+fn variables_labels_accounts_and_source_ranges_reach_their_objects() {
+    let release = Release::render(EVERYTHING);
+    let pod = &release.spec("StatefulSet")["template"];
+    assert_eq!(pod["metadata"]["labels"]["team"], "platform");
+    assert!(items(&pod["spec"]["containers"][0]["env"]).contains(&json!({"name": "NO_PROXY", "value": "*"})));
+    let account = release.find("ServiceAccount", text(&pod["spec"]["serviceAccountName"])).unwrap();
+    assert_eq!(account["metadata"]["annotations"]["owner"], "platform");
+    let service = release.find("Service", "prod-ampora-agents").unwrap();
+    assert_eq!(service["spec"]["loadBalancerSourceRanges"], json!(["192.0.2.0/24"]));
+    let minimal = Release::render(MINIMAL);
+    assert!(minimal.spec("StatefulSet")["template"]["spec"]["serviceAccountName"].is_null());
 }
 
 #[test]

@@ -3,7 +3,7 @@ image: {repository: registry.example/ampora, pullSecrets: [{name: registry}]}
 cluster: {existingSecret: own, domain: example.internal, ipv6: true}
 agents:
   tlsSecret: certificate
-  service: {type: LoadBalancer}
+  service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}
   ingress: {enabled: true, className: edge, host: opamp.example.com, tlsSecret: public}
 admin:
   tlsSecret: certificate
@@ -15,6 +15,9 @@ config:
   opamp: {max_message_bytes: 20971520}
   metrics: {auth: token}
 antiAffinity: preferred
+podLabels: {team: platform}
+serviceAccount: {create: true, annotations: {owner: platform}}
+extraEnv: [{name: NO_PROXY, value: "*"}]
 nodeSelector: {disk: fast}
 storage: {className: fast}
 networkPolicy:

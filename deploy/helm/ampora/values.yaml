@@ -28,6 +28,8 @@ agents:
   service:
     type: ClusterIP
     annotations: {}
+    # With the type LoadBalancer: the networks that may connect. An empty list allows all.
+    loadBalancerSourceRanges: []
   ingress:
     enabled: false
     className: ""
@@ -44,6 +46,7 @@ admin:
   service:
     type: ClusterIP
     annotations: {}
+    loadBalancerSourceRanges: []
   ingress:
     enabled: false
     className: ""
@@ -76,6 +79,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -84,6 +88,16 @@ podSecurityContext:
   # Otherwise, every start would make keys and tokens readable by the group.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+
+# The pods do not call the Kubernetes API. An account is useful for a service mesh, or for a driver that mounts secrets.
+serviceAccount:
+  create: false
+  # Defaults to the name of the StatefulSet with `create`, and otherwise to the default account of the namespace.
+  name: ""
+  annotations: {}
+
+# Environment variables in the form of a container's `env`, such as HTTPS_PROXY and SSL_CERT_FILE for backups.
+extraEnv: []
 
 # For further files, such as the CA of Postgres.
 extraVolumes: []

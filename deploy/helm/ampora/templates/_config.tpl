@@ -59,3 +59,11 @@ admin:
 {{- $hosts := dict "hosts" (concat $defaults.admin.hosts (dig "admin" "hosts" list .Values.config)) -}}
 {{- mergeOverwrite $defaults (deepCopy .Values.config) (dict "admin" $hosts) $managed | toYaml -}}
 {{- end -}}
+
+{{/* The dotted paths of all values below `.tree`, separated by spaces. Each begins with `.path`. */}}
+{{- define "ampora.keyPaths" -}}
+{{- range $key, $value := .tree -}}
+{{- $path := printf "%s.%s" $.path $key -}}
+{{- if kindIs "map" $value }}{{ include "ampora.keyPaths" (dict "path" $path "tree" $value) }}{{ else }} {{ $path }}{{ end -}}
+{{- end -}}
+{{- end -}}

@@ -15,6 +15,11 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
+{{/* Empty for the default account of the namespace. */}}
+{{- define "ampora.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "ampora.name" .) "") -}}
+{{- end -}}
+
 {{/* The part of a peer address that follows the name of the pod. */}}
 {{- define "ampora.peerSuffix" -}}
 .{{ include "ampora.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.cluster.domain }}:4322

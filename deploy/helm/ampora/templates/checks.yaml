@@ -17,6 +17,14 @@
   {{- if and $values.ingress.enabled (not $values.ingress.host) -}}
     {{- $problems = append $problems (printf "%s.ingress needs a host: the nodes print it in links and instructions" $listener) -}}
   {{- end -}}
+  {{- if and $values.service.loadBalancerSourceRanges (ne $values.service.type "LoadBalancer") -}}
+    {{- $problems = append $problems (printf "%s.service.loadBalancerSourceRanges needs the type LoadBalancer" $listener) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $label, $_ := include "ampora.labels" $ | fromYaml -}}
+  {{- if hasKey $.Values.podLabels $label -}}
+    {{- $problems = append $problems (printf "podLabels cannot set %s: the chart sets it" $label) -}}
+  {{- end -}}
 {{- end -}}
 {{- with .monitoring.serviceMonitor -}}
   {{- if and .enabled $.Values.admin.tlsSecret (not .tlsConfig) -}}
@@ -36,17 +44,29 @@
   "peer.advertise" "each pod needs its own"
   "cluster.join" "the pods find each other"
   "metrics.listen" "the probes and the ServiceMonitor use the admin listener"
-  "admin.tls" "use admin.tlsSecret; probes cannot present client certificates"
-  "cluster.secret" "a ConfigMap is not secret; use cluster.existingSecret"
-  "postgres.url" "a ConfigMap is not secret; use postgres.existingSecret"
-  "postgres.read_url" "a ConfigMap is not secret; use read_url_file with extraVolumes"
-  "rollout.webhook_url" "a ConfigMap is not secret; use webhook.existingSecret" -}}
+  "admin.tls" "use admin.tlsSecret; probes cannot present client certificates" -}}
 {{- range $section, $keys := .config -}}
   {{- range $key, $_ := $keys -}}
     {{- $reason := get $reasons (printf "%s.%s" $section $key) -}}
     {{- /* `opamp.tls` is merged, so that it can add a client CA. */ -}}
     {{- if or $reason (and (ne $key "tls") (hasKey (get $managed $section | default dict) $key)) -}}
       {{- $problems = append $problems (printf "config.%s.%s cannot be set: %s" $section $key ($reason | default "the chart derives it from other values")) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- $secrets := dict
+  "backup.s3.secret_access_key" "secret_access_key_file with extraVolumes"
+  "cluster.secret" "cluster.existingSecret"
+  "connection_strings.ampora" "postgres.existingSecret"
+  "connection_strings.ampora_read" "postgres.read_url_file with extraVolumes"
+  "postgres.url" "postgres.existingSecret"
+  "postgres.read_url" "read_url_file with extraVolumes"
+  "rollout.webhook_url" "webhook.existingSecret" -}}
+{{- range $path := include "ampora.keyPaths" (dict "path" "config" "tree" .config) | splitList " " -}}
+  {{- range $key, $instead := $secrets -}}
+    {{- /* A node also accepts keys in another case, without underscores, and with colons. */ -}}
+    {{- if eq ($path | lower | replace "_" "" | replace ":" ".") (printf "config.%s" $key | replace "_" "") -}}
+      {{- $problems = append $problems (printf "%s cannot be set: a ConfigMap is not secret; use %s" $path $instead) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

@@ -28,6 +28,9 @@ metadata:
   annotations: {{ toJson $values.service.annotations }}
 spec:
   type: {{ $values.service.type }}
+  {{- with $values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector:
     {{- include "ampora.selector" $ | nindent 4 }}
   ports:

@@ -27,12 +27,18 @@ spec:
     metadata:
       labels:
         {{- include "ampora.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         checksum/config: {{ include "ampora.config" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
+      {{- with include "ampora.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # The variables of a service named ampora would look like settings.
       enableServiceLinks: false
@@ -76,6 +82,9 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - name: AMPORA_PEER__ADVERTISE
               value: $(AMPORA_NODE__NAME){{ include "ampora.peerSuffix" . }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: agents, containerPort: 4320}
             - {name: admin, containerPort: 4321}
