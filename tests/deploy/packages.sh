@@ -30,6 +30,7 @@ booted dpkg --install /1.deb
 booted systemctl is-enabled ampora
 first="$(node_pid)"
 contains "$(booted ps -o user= "$first")" '^ampora$'
+[ "$(booted stat -c '%a %U %G' /etc/ampora/ampora.yaml)" = '640 root ampora' ]
 booted ampora groups put kept --selector a=b
 booted systemctl reload ampora
 contains "$(zcat "$root/usr/share/man/man1/ampora.1.gz")" '^\.TH ampora'
@@ -41,6 +42,8 @@ echo 'log: {level: warn}' >>"$root/etc/ampora/ampora.yaml"
 booted dpkg --install /2.deb
 [ "$(node_pid)" != "$first" ]
 booted ampora groups show kept
+fails booted runuser -u nobody -- cat /etc/ampora/ampora.yaml
+booted runuser -u nobody -- ampora groups show kept --token "$(cat "$root/var/lib/ampora/admin.token")"
 contains "$(booted ampora check config)" 'level: "?warn'
 
 echo "== remove, install again, purge"

@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
 use super::{
-    Config, KeyStatus,
+    Config, DisplayValue, KeyStatus,
     combinations::{self, Origins},
     file,
     layer::{Layer, Setting},
@@ -135,12 +136,28 @@ fn build_config(merged: &BTreeMap<&'static str, Setting>, warnings: &mut Vec<Str
         if let Err(text) = (setting.key.set)(&mut config, &setting.raw) {
             warnings.push(format!("{}: `{name}`: {text}", setting.origin));
         }
+        warnings.extend(readable_secret_warning(setting, &config));
         origins.insert(name, setting.origin.clone());
         if setting.key.status == KeyStatus::Planned {
             warnings.push(format!("{}: `{name}` is not supported yet and is ignored", setting.origin));
         }
     }
     (config, origins)
+}
+
+/// Returns a warning if the setting is a secret in a configuration file that every user of the machine can read.
+///
+/// The files of `…_file` keys are not checked: container platforms mount them with that mode, but for one container.
+fn readable_secret_warning(Setting { key, origin, .. }: &Setting, config: &Config) -> Option<String> {
+    const READABLE_BY_OTHERS: u32 = 0o004;
+    let SettingSource::File { path, .. } = origin else {
+        return None;
+    };
+    let is_readable =
+        || Path::new(path).metadata().is_ok_and(|file| file.permissions().mode() & READABLE_BY_OTHERS != 0);
+    (key.display(config) == DisplayValue::Redacted && is_readable()).then(|| {
+        format!("{origin}: `{}` is a secret, but every user can read this file: run `chmod o-r` on it", key.name)
+    })
 }
 
 /// Returns the files to look for when no configuration file is specified.

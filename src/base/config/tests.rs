@@ -1,6 +1,6 @@
 //! Tests of the configuration loader through its public interface.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use super::*;
 
@@ -26,6 +26,7 @@ fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ampora.yaml");
     std::fs::write(&path, file).unwrap();
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
     (dir, path)
 }
 
@@ -39,6 +40,18 @@ fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String>
 
 fn warnings(file: &str, variables: &[(&str, &str)]) -> String {
     try_load(file, variables, &[]).unwrap().warnings.join("\n")
+}
+
+#[test]
+fn a_secret_in_a_file_that_everybody_can_read_causes_a_warning() {
+    let secret = "rollout: {webhook_url: 'https://chat.example/hunter2'}";
+    for (text, mode, count) in [(secret, 0o644, 1), (secret, 0o640, 0), ("log: {level: warn}", 0o644, 0)] {
+        let (_dir, path) = temp_config(text);
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
+        let warnings = load(&Sources { file: Some(path), ..Sources::default() }).unwrap().warnings;
+        assert_eq!(warnings.len(), count, "{text}, {mode:o}: {warnings:?}");
+        assert!(warnings.iter().all(|text| text.contains("`rollout.webhook_url`") && !text.contains("hunter2")));
+    }
 }
 
 #[test]

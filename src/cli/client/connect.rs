@@ -1,7 +1,8 @@
 //! Resolves the node's URL and the credentials from options, the environment, and the local node
 //! configuration, in that order.
 
-use std::io::Read;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use ampora_base::config::{self, Config, Secret, TargetNode};
@@ -90,7 +91,12 @@ pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Resu
         Config::default()
     } else {
         let is_dir_explicit = connection.source.data_dir.is_some();
-        let mut config = config::load(&sources(connection.source, process))?.config;
+        let mut sources = sources(connection.source, process);
+        // Only the service may read the file of the Debian package. Other users can still connect with a token.
+        let is_denied =
+            |path: &PathBuf| File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        sources.default_files.retain(|path| !is_denied(path));
+        let mut config = config::load(&sources)?.config;
         config.node.data_dir = choose_data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
         if explicit_url.is_none() {
             ensure_running(&config.node.data_dir, is_dir_explicit)?;
@@ -198,7 +204,7 @@ fn read_token_file(path: Option<&Path>) -> TokenLookup {
         return TokenLookup::Missing { searched };
     };
     let read = || -> Result<String, String> {
-        let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
+        let file = File::open(path).map_err(|error| error.to_string())?;
         let mut text = String::new();
         file.take(TOKEN_FILE_BYTES_MAX).read_to_string(&mut text).map_err(|error| error.to_string())?;
         Ok(text.trim_end().to_owned())
