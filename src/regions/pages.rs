@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -16,7 +17,7 @@ use super::cursor::{Cursor, is_valid_part};
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Position(pub String, pub String);
 
-/// A page of one region. Its items are not interpreted, so fields unknown to this version pass through.
+/// A page of one region. Its items are kept as text, so fields unknown to this version pass through.
 #[derive(Debug, Deserialize)]
 pub struct RegionPage<'a> {
     #[serde(borrow)]
@@ -37,6 +38,14 @@ impl<'a> RegionPage<'a> {
             && page.items.iter().all(|item| item.get().starts_with('{'))
             && page.positions.iter().all(|Position(_, token)| is_valid_part(token));
         is_valid.then_some(page).ok_or_else(|| CallError::invalid("the items do not form a page"))
+    }
+
+    /// Fails unless every item can be read as a `T`. Otherwise, one region could make the merged page unreadable.
+    pub fn check_items<T: DeserializeOwned>(&self) -> Result<(), CallError> {
+        self.items
+            .iter()
+            .try_for_each(|item| serde_json::from_str::<T>(item.get()).map(drop))
+            .map_err(CallError::invalid)
     }
 }
 

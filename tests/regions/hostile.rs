@@ -28,6 +28,8 @@ use crate::peer::node::{LISTENER_LOCK, TestHandler};
 /// Accepts any key. The query parameter `text` selects the response.
 struct HostileRegion {
     contact: String,
+    /// A valid page with one group.
+    page: String,
 }
 
 impl RegionHandler for HostileRegion {
@@ -36,7 +38,7 @@ impl RegionHandler for HostileRegion {
     }
 
     fn serve(&self, stream: RegionStream, _: KeyHash, _: SocketAddr) -> BoxFuture<'static, ()> {
-        let contact = self.contact.clone();
+        let (contact, page) = (self.contact.clone(), self.page.clone());
         let limits = HttpLimits {
             head_timeout: TIMEOUT,
             head_bytes: 8192,
@@ -44,15 +46,14 @@ impl RegionHandler for HostileRegion {
             write_timeout: TIMEOUT,
             listener: "test",
         };
-        let handler = move |request| respond(request, contact.clone());
+        let handler = move |request| respond(request, contact.clone(), page.clone());
         Box::pin(async move { drop(serve_http(stream, HttpVersion::Http2, handler, limits, &Tasks::new()).await) })
     }
 }
 
-async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> {
+async fn respond(request: Request<Incoming>, contact: String, page: String) -> Response<Body> {
     let (head, body) = request.into_parts();
     drop(body.collect().await);
-    let page = r#"{"items": [{"name": "g", "new": "field"}], "positions": [["67", "t"]], "new": 1}"#;
     let chunks = |chunk: Bytes, times| stream::repeat(Ok::<_, Infallible>(chunk)).take(times);
     let gigabyte = || Body::from_stream(chunks(vec![b' '; 1 << 16].into(), 1 << 14));
     let response = Response::builder();
@@ -65,6 +66,7 @@ async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> 
         Some("redirect") => response.status(307).header("location", "/api/v1/groups?text=valid").body(Body::empty()),
         Some("endless") => response.body(Body::from_stream(chunks(page.into(), 1).chain(stream::pending()))),
         Some("garbage") => response.body("<html>".into()),
+        Some("mistyped") => response.body(page.replace("\"priority\":0", "\"priority\":[]").into()),
         Some(_) => response.body(page.into()),
     };
     response.unwrap()
@@ -82,7 +84,11 @@ fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
         "roster": {"cluster_id": "7", "index": 1, "keys": [hex::encode(key.key_hash())], "addresses": [address], "new": 1},
         "summary": {"agents": {}, "rollouts": {}, "cluster": {"quorum": true, "nodes": 1, "live": 1}, "new": 1},
     });
-    let handler: Arc<dyn RegionHandler> = Arc::new(HostileRegion { contact: contact.to_string() });
+    us[1].put_group("sample");
+    let mut group = us[1].get("/groups/sample");
+    group["new"] = "field".into();
+    let page = json!({"items": [group], "positions": [["67", "t"]], "new": 1}).to_string();
+    let handler: Arc<dyn RegionHandler> = Arc::new(HostileRegion { contact: contact.to_string(), page });
     trust.set_region_handler(&handler);
     let token = |key| {
         DecodedJoinToken {
@@ -109,6 +115,7 @@ fn check_invalid_responses_are_omitted(us: &Cluster) {
         ("redirect", "redirects are not followed"),
         ("endless", "no complete answer within 2 s"),
         ("garbage", "not valid"),
+        ("mistyped", "not valid"),
     ] {
         us[1].put_group(text);
         us[1].until(&format!("/groups?region=*&text={text}"), reason, |list| {

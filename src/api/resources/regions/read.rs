@@ -6,8 +6,11 @@ use ampora_regions::cursor::{Cursor, SEPARATOR};
 use ampora_regions::pages::{self, Position, RegionPage};
 use ampora_regions::totals::{CountTotals, SummaryTotals};
 use ampora_regions::{CallError, wire};
+use ampora_rest::agents::Agent;
 use ampora_rest::endpoint::Request;
+use ampora_rest::groups::{Group, LIST_GROUPS};
 use ampora_rest::regions::MissingRegion;
+use ampora_rest::rollouts::{LIST_ROLLOUTS, Rollout};
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -176,7 +179,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
         ClusterAnswers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| target.with("continue", cursor.get(name)))
             .await?;
     let merge = move |answers: &ClusterAnswers| {
-        let (parsed, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
+        let (parsed, missing) = answers.parse(|body| parse_page(body, page.limit, &target))?;
         let (items, has_more) = pages::merge(&parsed, page.limit, &mut cursor);
         let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
         if let Some(total) = parsed.iter().filter_map(|(_, part)| part.total).reduce(u64::saturating_add) {
@@ -185,6 +188,19 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
         Ok(pages::with_field(&answers.render(body, &missing), "items", &items))
     };
     answers.respond(merge).await
+}
+
+/// Parses one cluster's page of the list `target`, and checks that the typed client can read its items.
+fn parse_page<'a>(body: &'a [u8], limit: usize, target: &Request) -> Result<RegionPage<'a>, CallError> {
+    let page = RegionPage::parse(body, limit)?;
+    if target.path == LIST_GROUPS.signature.path {
+        page.check_items::<Group>()?;
+    } else if target.path == LIST_ROLLOUTS.signature.path {
+        page.check_items::<Rollout>()?;
+    } else if target.get("fields") != Some("row") {
+        page.check_items::<Agent>()?;
+    }
+    Ok(page)
 }
 
 /// Adds up the counts of agents.
