@@ -106,14 +106,14 @@ impl StoppedNode {
     /// Writes a backup.
     ///
     /// # Errors
-    /// Fails if the store cannot be read or the file cannot be written.
-    pub fn save(&self, file: &File, wall_time: WallTime) -> io::Result<()> {
-        self.export("offline".to_owned(), file, wall_time)
+    /// Fails if the store cannot be read or the output cannot be written.
+    pub fn save(&self, out: impl io::Write, wall_time: WallTime) -> io::Result<()> {
+        self.export("offline".to_owned(), out, wall_time)
     }
 
-    fn export(&self, id: String, file: &File, wall_time: WallTime) -> io::Result<()> {
+    fn export(&self, id: String, out: impl io::Write, wall_time: WallTime) -> io::Result<()> {
         let state = &self.state;
-        state.export(&Header::new(id, &state.fleet, state.end.index, self.node, wall_time), file)
+        state.export(&Header::new(id, &state.fleet, state.end.index, self.node, wall_time), out)
     }
 
     /// Founds a new cluster, identified by `lineage`. Returns the directory that holds the previous state.

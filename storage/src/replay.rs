@@ -1,7 +1,6 @@
 //! Reads the fleet (the replicated state) from the store of a stopped node, without running Raft or changing the store.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Write};
 
 use ampora_raft::consensus::RowStore;
@@ -41,14 +40,13 @@ impl ReplayedStore {
         Ok(Self { fleet, end, disk_only_rows, store })
     }
 
-    /// Writes the fleet as a backup, and flushes the file.
+    /// Writes the fleet as a backup.
     ///
     /// # Errors
-    /// Fails if a row cannot be read or the file cannot be written.
-    pub fn export(&self, header: &Header, mut file: &File) -> io::Result<()> {
+    /// Fails if a row cannot be read or the output cannot be written.
+    pub fn export(&self, header: &Header, mut out: impl Write) -> io::Result<()> {
         let rows = self.store.rows();
         let read = |key: &RowKey| self.disk_only_rows.get(key).cloned().map_or_else(|| rows.read(key), Ok);
-        backup::export(&self.fleet, header, read, |chunk| file.write_all(&chunk))?;
-        file.sync_all()
+        backup::export(&self.fleet, header, read, |chunk| out.write_all(&chunk))
     }
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ampora_test_kit::{Agent, Node, Output, eventually};
 use serde_json::{Value, json};
 
-use super::{CAPABLE, assert_contains, connect_agent, disconnect, json, run, run_line, run_with_input};
+use super::{CAPABLE, assert_contains, command_for, connect_agent, disconnect, json, run, run_line, run_with_input};
 use crate::AMPORA;
 
 /// A restore adds this to fences and epochs, so that they exceed any that the original cluster issued.
@@ -368,4 +369,27 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     assert_contains(&refused, &["cannot write ", "gone/fleet.backup"]);
     let files = read_all_files(home.path());
     assert_eq!(files.keys().collect::<Vec<_>>(), [&file], "no partial file");
+}
+
+#[test]
+fn a_backup_passes_through_the_standard_streams() {
+    let node = AMPORA.start(&[]);
+    let hash = node.assign("edge", "a: 1");
+    let home = tempfile::tempdir().unwrap();
+    let pipe = |mut save: Command, words: &[&str]| {
+        let mut saving = save.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let output = Output::of(AMPORA.command(home.path()).args(words).stdin(saving.stdout.take().unwrap()));
+        assert!(saving.wait().unwrap().success());
+        output.ok()
+    };
+    pipe(command_for(&node, &["backup", "save", "-"]), &["backup", "restore", "-", "--data-dir", "data"]);
+    assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "only the data directory is left");
+    let restored = AMPORA.start_in(home.path(), &[]);
+    assert_eq!(restored.create_version("edge", "a: 1"), (1, hash), "a restore keeps the key of hashes");
+    restored.stop();
+
+    let mut offline = AMPORA.command(home.path());
+    offline.args(["backup", "save", "-", "--offline", "--data-dir", "data"]);
+    assert_contains(&pipe(offline, &["backup", "inspect", "-"]), &["1 configurations"]);
+    assert!(!home.path().join("-").exists() && !node.home().join("-").exists());
 }

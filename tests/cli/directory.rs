@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use ampora_rest::configurations::SHOW_VERSION;
 use ampora_test_kit::{Node, Output, eventually};
 use tempfile::TempDir;
 
@@ -140,11 +141,40 @@ fn an_export_reproduces_the_directory() {
     run_with_input(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
     run_line(&node, "groups put prod --var zone=010").ok();
     assert_contains(&export(&node, &copy, "").failed(1), &["--force"]);
-    assert_contains(&export(&node, &copy, "--force").failed(0), &["pinned to an older version"]);
+    export(&node, &copy, "--force").ok();
+    assert_eq!(fs::read_to_string(copy.path().join("configurations/edge@1.yaml")).unwrap(), EDGE.1);
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
     run_with_input(&node, &["configs", "put", "edge", "-", "--as", "../../out.yaml"], "a: 2").ok();
     assert_contains(&export(&node, &copy, "--force").failed(1), &["cannot be the name of a file"]);
+}
+
+#[test]
+fn an_export_gives_another_cluster_the_same_pinned_versions_and_content_types() {
+    let (old, new, fleet) = (AMPORA.start(&[]), AMPORA.start(&[]), TempDir::new().unwrap());
+    for text in ["a: 1", "a: 2", "a: 3"] {
+        run_with_input(&old, &["configs", "put", "edge", "-"], text).ok();
+    }
+    run_line(&old, "groups put prod --selector * --config edge@2").ok();
+    let put = ["configs", "put", "sdk", "-", "--as", "splunk.remote.config", "--content-type", "application/yaml"];
+    run_with_input(&old, &put, "a: 4").ok();
+    export(&old, &fleet, "").ok();
+    apply(&new, &fleet, "--prune").ok();
+    let file = |name: &str, version: &str| new.read(&SHOW_VERSION.at([name, version])).files.remove(0);
+    let pinned = new.group("prod").configuration.unwrap().version;
+    assert_eq!(file("edge", &pinned.to_string()).body.unwrap(), "a: 2");
+    assert_eq!(file("edge", "newest").body.unwrap(), "a: 3");
+    assert_eq!(file("sdk", "newest").content_type, "application/yaml");
+    for node in [&old, &new] {
+        assert_contains(&apply(node, &fleet, "--prune").ok(), &["nothing to change"]);
+    }
+
+    let types = fleet.path().join("content-types.yaml");
+    fs::write(&types, "configurations/sdk/renamed: application/yaml").unwrap();
+    assert_contains(&apply(&new, &fleet, "").failed(1), &["is not a file of a configuration"]);
+    fs::remove_file(types).unwrap();
+    assert_contains(&apply(&new, &fleet, "").ok(), &["file splunk.remote.config changed"]);
+    assert_contains(&run_line(&new, "export -").failed(2), &["cannot be a standard stream"]);
 }
 
 #[test]

@@ -29,12 +29,12 @@ pub(super) fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64
     PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, revision) }
 }
 
-/// Lists the files whose name or content differs.
+/// Lists the files whose name, type or content differs.
 pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
     let [before, after] = [before, after].map(|files| {
         let bodies = files.iter().map(|file| match &*file.name {
-            "" => ("unnamed file".to_owned(), &file.body),
-            name => (format!("file {name}"), &file.body),
+            "" => ("unnamed file".to_owned(), (&file.content_type, &file.body)),
+            name => (format!("file {name}"), (&file.content_type, &file.body)),
         });
         bodies.collect()
     });

@@ -2,11 +2,12 @@
 
 mod differences;
 mod order;
+mod pinned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_proto::config::{self, Files};
+use ampora_proto::config::Files;
 use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
@@ -26,7 +27,7 @@ use crate::groups::to_change;
 use crate::impact::check_limit;
 use crate::names::validate_name;
 use crate::render::GroupChange;
-use crate::versions::{Upload, file_metadata, read_files, staging_proposals};
+use crate::versions::{Upload, file_metadata, hash_files, read_files, staging_proposals};
 use crate::{ChangeContext, ChangeError};
 
 /// The maximum total size of the files that the changed groups get. Each is parsed, so this bounds the work.
@@ -69,7 +70,7 @@ struct Planner<'a> {
 pub async fn plan(
     context: &ChangeContext<'_>,
     view: View,
-    declared_state: ApplyRequest,
+    mut declared_state: ApplyRequest,
 ) -> Result<(Vec<ApplyStep>, ApplyResult), ChangeError> {
     let mut planner = Planner {
         context,
@@ -79,6 +80,7 @@ pub async fn plan(
         checked_bytes: 0,
         warnings: Vec::new(),
     };
+    let pinned_steps = planner.resolve_pinned(&mut declared_state).await?;
     let listed_configurations: BTreeSet<_> = declared_state.configurations.keys().cloned().collect();
     let listed_groups: BTreeSet<_> = declared_state.groups.keys().cloned().collect();
     let (mut steps, mut group_steps) = (Vec::new(), Vec::new());
@@ -95,6 +97,7 @@ pub async fn plan(
         tokio::task::yield_now().await;
     }
     let unchanged = listed_configurations.len() + listed_groups.len() - steps.len() - group_steps.len();
+    steps.splice(..0, pinned_steps);
     let mut deletions = Vec::new();
     if declared_state.prune {
         deletions.extend(planner.prune_groups(&listed_groups)?);
@@ -137,7 +140,7 @@ impl Planner<'_> {
         Ok(ApplyStep { change, proposals })
     }
 
-    /// Plans a new version, unless the newest version has files with the same names and contents.
+    /// Plans a new version, unless the newest version has files with the same names, types and contents.
     async fn plan_configuration(
         &mut self,
         name: &str,
@@ -146,11 +149,14 @@ impl Planner<'_> {
     ) -> Result<Option<ApplyStep>, ChangeError> {
         let name = validate_name(name, "")?;
         let Upload { files, comment, allow_empty } = Upload::of(form)?;
-        let existing = self.before.configuration(&name);
+        let existing = self.after.fleet.configuration(&name);
         let newest = existing.map_or(0, |existing| existing.newest);
         let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.and_then(|existing| existing.versions.last()) {
-            let stored = read_files(self.context.bodies, version.hash).await?;
+            let stored = match self.files.get(&version.hash) {
+                Some(planned) => planned.clone(),
+                None => read_files(self.context.bodies, version.hash).await?,
+            };
             change.details = file_differences(&stored, &files);
             if change.details.is_empty() {
                 self.files.insert(version.hash, stored);
@@ -165,7 +171,7 @@ impl Planner<'_> {
             return Err(ChangeError::Content { detail, errors });
         }
         reject_redacted(self.context.bodies, &self.before, &name, &files).await?;
-        let hash = ConfigHash(config::hash(&files));
+        let hash = hash_files(&self.before, &files);
         let mut proposals = staging_proposals(hash, &files)?;
         let version = CreateVersion {
             configuration: name,

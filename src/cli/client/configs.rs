@@ -73,6 +73,9 @@ pub struct PutArgs {
     /// File name sent to agents; some agents ignore unnamed files
     #[arg(long = "as", value_name = "FILENAME")]
     file_name: Option<String>,
+    /// Content type sent to agents, such as application/yaml [default: follows from the extension]
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
     /// Comment on the version
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
@@ -166,7 +169,7 @@ pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(),
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let query = UploadQuery { allow_empty: args.allow_empty.then_some(true), comment: args.comment };
     let call = CREATE_VERSION.at([&args.name]).query(&query);
-    let call = match upload::content(&args.files, args.file_name.as_deref())? {
+    let call = match upload::content(&args.files, args.file_name.as_deref(), args.content_type.as_deref())? {
         Content::Yaml(bytes) => call.raw_body("text/yaml", bytes),
         Content::Files(version) => call.body(&version),
     };
@@ -221,7 +224,7 @@ fn versions_text(configuration: &Configuration, options: &RenderOptions) -> Stri
     Table::new(&configuration.versions, options)
         .column("VERSION", |item| version_name(&item.name, item.version))
         .column("HASH", |item| hash_cell(&item.hash, options))
-        .column("BYTES", |item| item.files.iter().map(|file| u64::from(file.size)).sum::<u64>())
+        .column("BYTES", |item| optional(item.files.iter().map(|file| file.size.map(u64::from)).sum::<Option<u64>>()))
         .column("CREATED", |item| age(&item.created_at, options.now))
         .column("BY", |item| &item.created_by)
         .column("COMMENT", |item| &item.comment)

@@ -35,6 +35,7 @@ mod enrollment;
 mod error;
 mod groups;
 mod http;
+mod input;
 mod instruct;
 mod naming;
 mod output;

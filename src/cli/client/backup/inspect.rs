@@ -1,6 +1,5 @@
 //! `ampora backup inspect`: verifies and summarizes a backup file.
 
-use std::fs::File;
 use std::io::BufReader;
 
 use ampora_base::clock::SystemClock;
@@ -10,11 +9,12 @@ use ampora_time::Clock;
 use super::{BACKUP_VIEW, Backup, BackupFileArgs};
 use crate::CliError;
 use crate::client::error::ClientError;
+use crate::client::input;
 use crate::client::output::Output;
 
 pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
-    let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
+    let file = input::open(path)?;
     let backup_error = |error| ClientError::backup("use", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();

@@ -29,7 +29,8 @@ pub enum BackupCommand {
     #[command(after_help = "\
 Examples:
   ampora backup save fleet.backup
-  ampora backup save /backups/$(date +%F).backup --url http://10.0.0.5:4321")]
+  ampora backup save /backups/$(date +%F).backup --url http://10.0.0.5:4321
+  kubectl exec ampora-0 -- ampora backup save - > fleet.backup")]
     Save(SaveArgs),
     /// Create a new cluster of one node from a file, in an empty data directory
     #[command(after_help = "\
@@ -51,7 +52,7 @@ impl BackupCommand {
 /// Arguments of `backup save`.
 #[derive(Debug, clap::Args)]
 pub struct SaveArgs {
-    /// The file to write
+    /// The file to write, or `-` for standard output
     file: PathBuf,
     /// Replace an existing file
     #[arg(long)]
@@ -64,7 +65,7 @@ pub struct SaveArgs {
 /// An existing backup file.
 #[derive(Debug, clap::Args)]
 pub struct BackupFileArgs {
-    /// The file
+    /// The file, or `-` for standard input
     file: PathBuf,
 }
 

@@ -2,6 +2,8 @@
 //! use with the same options.
 
 use std::fs::File;
+use std::io::{self, Seek};
+use std::path::Path;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
@@ -13,6 +15,7 @@ use super::{Backup, BackupFileArgs};
 use crate::args::SourceArgs;
 use crate::client::cells::cell;
 use crate::client::error::ClientError;
+use crate::client::input;
 use crate::client::output::{Output, Renderers};
 use crate::client::text::card;
 use crate::{CliError, ProcessContext, sources};
@@ -61,7 +64,7 @@ pub(super) fn run(
     restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let path = &args.file;
-    let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
+    let file = open_rewindable(path, &config.node.data_dir)?;
     let restored = ampora_cluster::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
     let original = Backup::new(path, &restored.header, &restored.summary);
@@ -71,4 +74,20 @@ pub(super) fn run(
         data_dir: config.node.data_dir.display().to_string(),
     };
     output.show(&description.into(), RESTORED, SystemClock.wall_time())
+}
+
+/// Opens a backup so that it can be read several times. A stream is first copied to a file without a name, on the disk
+/// of the data directory, because a container may have no other place to write to.
+fn open_rewindable(path: &Path, data_dir: &Path) -> Result<File, ClientError> {
+    let mut source = input::open(path)?;
+    if source.metadata().map_err(input::read_error(path))?.is_file() {
+        return Ok(source);
+    }
+    let folder = data_dir.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("."));
+    let copy = tempfile::tempfile_in(folder).and_then(|mut copy| {
+        io::copy(&mut source, &mut copy)?;
+        copy.rewind()?;
+        Ok(copy)
+    });
+    copy.map_err(|error| ClientError::backup("make a temporary copy of", path, error))
 }

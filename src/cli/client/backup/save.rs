@@ -1,8 +1,8 @@
 //! `ampora backup save`: downloads a snapshot to a temporary file, verifies the file, and then
-//! renames it.
+//! renames it. For `-`, it writes the snapshot to standard output as it arrives, which needs no disk.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,6 +23,7 @@ use super::{BACKUP_VIEW, Backup, SaveArgs};
 use crate::args::SourceArgs;
 use crate::client::CommandContext;
 use crate::client::error::ClientError;
+use crate::client::input::is_standard_stream;
 use crate::client::output::{Output, print_note};
 use crate::{CliError, ProcessContext, sources};
 
@@ -34,11 +35,17 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
-    check_overwrite_allowed(args)?;
+    check_destination(args)?;
+    if is_standard_stream(path) {
+        // The output cannot be taken back, so there is only one attempt.
+        download_snapshot(context, io::stdout(), path).await?;
+        return finish_stream(path);
+    }
     let mut attempt = 1;
     let partial = loop {
-        match download_snapshot(context, path).await {
-            Ok(partial) => break partial,
+        let partial = PartialFile::create(path)?;
+        match download_snapshot(context, &partial.file, path).await {
+            Ok(()) => break partial,
             Err(error) if attempt < ATTEMPTS_MAX && is_retryable(&error) => {
                 print_note(&format!("{error}\ntaking another snapshot"));
                 attempt += 1;
@@ -56,32 +63,50 @@ pub(super) fn run_offline(
     output: Output,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    check_overwrite_allowed(args)?;
+    check_destination(args)?;
     restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
+    if is_standard_stream(&args.file) {
+        node.save(io::stdout(), SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
+        return finish_stream(&args.file);
+    }
     let partial = PartialFile::create(&args.file)?;
     node.save(&partial.file, SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
     verify_and_persist(partial, args, output)
 }
 
+/// Completes a backup on standard output. Unlike for other output, a closed pipe is an error.
+fn finish_stream(path: &Path) -> Result<(), CliError> {
+    io::stdout().flush().map_err(to_write_error(path))?;
+    print_note("The backup was written to standard output. Verify your copy with `ampora backup inspect FILE`.");
+    Ok(())
+}
+
 /// Verifies the temporary file, renames it and prints its summary.
 fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
+    partial.file.sync_all().map_err(to_write_error(path))?;
     let file = File::open(&partial.path).map_err(to_write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
     // Check again, because the destination may have been created in the meantime.
-    check_overwrite_allowed(args)?;
+    check_destination(args)?;
     partial.persist(path)?;
     output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_time())
 }
 
-/// Fails if the destination exists and `--force` was not given.
-fn check_overwrite_allowed(args: &SaveArgs) -> Result<(), ClientError> {
-    if !args.force && args.file.symlink_metadata().is_ok() {
+/// Fails if the destination is a terminal, or is a file that exists and `--force` was not given.
+fn check_destination(args: &SaveArgs) -> Result<(), ClientError> {
+    if is_standard_stream(&args.file) {
+        if io::stdout().is_terminal() {
+            let text =
+                "a terminal would damage the backup: redirect standard output, and omit -t with kubectl or docker";
+            return Err(ClientError::Usage(text.to_owned()));
+        }
+    } else if !args.force && args.file.symlink_metadata().is_ok() {
         return Err(ClientError::Exists(args.file.clone()));
     }
     Ok(())
@@ -91,20 +116,17 @@ fn is_retryable(error: &ClientError) -> bool {
     error.is_refused_with(Code::SnapshotNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
 }
 
-/// Creates a snapshot and downloads it to a temporary file.
-async fn download_snapshot(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
+/// Creates a snapshot and downloads it to `out`. Errors call the destination `path`.
+async fn download_snapshot(context: &CommandContext, mut out: impl Write, path: &Path) -> Result<(), ClientError> {
     let snapshot = context.client.call(TAKE_SNAPSHOT.call()).await?.body;
-    let mut partial = PartialFile::create(path)?;
     let spinner = start_spinner(context);
     let download = context.client.download(READ_SNAPSHOT.at([&snapshot.id]).request, |bytes| {
         spinner.inc(bytes.len() as u64);
-        partial.file.write_all(bytes).map_err(to_write_error(path))
+        out.write_all(bytes).map_err(to_write_error(path))
     });
     let result = download.await;
     spinner.finish_and_clear();
-    result?;
-    partial.file.sync_all().map_err(to_write_error(path))?;
-    Ok(partial)
+    result
 }
 
 /// Shows a spinner on a terminal. The total size is not known in advance.

@@ -8,7 +8,7 @@ use super::*;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 fn version() -> Version {
-    let file = |name: &str, size| File { content_type: "text/yaml".into(), name: name.into(), size };
+    let file = |name: &str, size| File { content_type: "text/yaml".into(), name: name.into(), size: Some(size) };
     Version {
         comment: "first".into(),
         created_at: A_MINUTE_AGO.to_owned(),

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::client::error::ClientError;
+use crate::client::input;
 
 /// Maximum number of bytes read from a file. This is more than the node accepts, so a file that is only slightly too
 /// large gets the node's error message.
@@ -22,18 +23,22 @@ pub(super) enum Content {
     Files(NewVersion),
 }
 
-/// Builds the request body that creates a version from `files`.
-pub(super) fn content(files: &[PathBuf], file_name: Option<&str>) -> Result<Content, ClientError> {
+/// Builds the request body that creates a version from `files`. `given_type` is the content type of all of them.
+pub(super) fn content(
+    files: &[PathBuf],
+    file_name: Option<&str>,
+    given_type: Option<&str>,
+) -> Result<Content, ClientError> {
     let usage_error = |text: &str| Err(ClientError::Usage(text.to_owned()));
     let entries = match (files, file_name) {
         ([file], None) => {
             let bytes = read(file)?;
-            if content_type("", file, &bytes) == "text/yaml" {
+            if given_type.unwrap_or_else(|| content_type("", file, &bytes)) == "text/yaml" {
                 return Ok(Content::Yaml(Bytes::from(bytes)));
             }
-            vec![new_file("", file, &bytes)]
+            vec![new_file("", file, &bytes, given_type)]
         }
-        ([file], Some(name)) => vec![new_file(name, file, &read(file)?)],
+        ([file], Some(name)) => vec![new_file(name, file, &read(file)?, given_type)],
         (_, Some(_)) => return usage_error("--as names one file; several keep their own names"),
         (files, None) => {
             let mut entries = Vec::new();
@@ -42,7 +47,7 @@ pub(super) fn content(files: &[PathBuf], file_name: Option<&str>) -> Result<Cont
                 let Some(name) = name.filter(|name| *name != "-") else {
                     return usage_error("several files need names: put standard input alone, with --as");
                 };
-                entries.push(new_file(name, file, &read(file)?));
+                entries.push(new_file(name, file, &read(file)?, given_type));
             }
             entries
         }
@@ -50,11 +55,13 @@ pub(super) fn content(files: &[PathBuf], file_name: Option<&str>) -> Result<Cont
     Ok(Content::Files(NewVersion { files: entries, ..NewVersion::default() }))
 }
 
-/// Describes a file as the REST API expects it. Content that is not UTF-8 is encoded as base64.
-pub(in crate::client) fn new_file(name: &str, path: &Path, bytes: &[u8]) -> NewFile {
+/// Describes a file as the REST API expects it. Content that is not UTF-8 is encoded as base64. Without
+/// `given_type`, the content type follows from the extension.
+pub(in crate::client) fn new_file(name: &str, path: &Path, bytes: &[u8], given_type: Option<&str>) -> NewFile {
     let body = std::str::from_utf8(bytes).ok().map(str::to_owned);
     let body_base64 = body.is_none().then(|| STANDARD.encode(bytes));
-    NewFile { name: name.to_owned(), content_type: Some(content_type(name, path, bytes).to_owned()), body, body_base64 }
+    let content_type = Some(given_type.unwrap_or_else(|| content_type(name, path, bytes)).to_owned());
+    NewFile { name: name.to_owned(), content_type, body, body_base64 }
 }
 
 /// Derives the content type from the extension of `name`, or from that of `path` if `name` has no extension.
@@ -67,15 +74,9 @@ pub(in crate::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> 
 
 /// Reads a file, or standard input for `-`.
 pub(in crate::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
-    let read_error = |source| ClientError::File { path: path.to_owned(), source };
+    let read_error = input::read_error(path);
     let mut bytes = Vec::new();
-    let reader: Box<dyn Read> = if path == Path::new("-") {
-        Box::new(std::io::stdin().lock())
-    } else {
-        Box::new(std::fs::File::open(path).map_err(read_error)?)
-    };
-    let mut reader = reader.take(FILE_BYTES_MAX + 1);
-    reader.read_to_end(&mut bytes).map_err(read_error)?;
+    input::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(&read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         let message = format!("it has more than {FILE_BYTES_MAX} bytes");
         return Err(read_error(std::io::Error::new(std::io::ErrorKind::FileTooLarge, message)));
@@ -107,12 +108,14 @@ mod tests {
         let (yaml, json_file) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
         let uploaded_files = |files: &[&PathBuf], name| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
-            match content(&files, name) {
+            match content(&files, name, None) {
                 Ok(Content::Files(version)) => json!(version.files),
                 other => panic!("{other:?}"),
             }
         };
-        assert!(matches!(content(std::slice::from_ref(&yaml), None), Ok(Content::Yaml(bytes)) if bytes == "a: 1"));
+        assert!(
+            matches!(content(std::slice::from_ref(&yaml), None, None), Ok(Content::Yaml(bytes)) if bytes == "a: 1")
+        );
         let json = "application/json";
         assert_eq!(uploaded_files(&[&json_file], None), json!([{"name": "", "content_type": json, "body": "{}"}]));
         assert_eq!(
@@ -133,7 +136,7 @@ mod tests {
         );
         let both = [yaml, PathBuf::from("-")];
         for name in [None, Some("x")] {
-            assert!(matches!(content(&both, name), Err(ClientError::Usage(_))));
+            assert!(matches!(content(&both, name, None), Err(ClientError::Usage(_))));
         }
     }
 }

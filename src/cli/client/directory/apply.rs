@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::group_file::{self, GroupFile};
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
-use super::{error_at, invalid};
+use super::{content_types, error_at, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
 use crate::client::cells::cell;
@@ -31,7 +31,7 @@ const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[derive(Debug, clap::Args)]
 pub struct ApplyArgs {
     /// Directory with the folders `configurations` and `groups`
-    #[arg(short = 'f', long = "from", value_name = "DIR")]
+    #[arg(short = 'f', long = "from", value_name = "DIR", value_parser = parse_directory)]
     directory: PathBuf,
     /// Only check the files and print the plan
     #[arg(long)]
@@ -106,11 +106,12 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
 }
 
 fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, ClientError> {
-    if layout.files().next().is_none() {
+    if layout.configurations.is_empty() && layout.groups.is_empty() {
         let message = format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/");
         return Err(invalid(&args.directory, message));
     }
     let mut request = ApplyRequest { prune: args.prune, allow_errors: args.allow_errors, ..ApplyRequest::default() };
+    let types = content_types::read(&args.directory, layout)?;
     let mut request_bytes = 0;
     for (name, paths) in &layout.configurations {
         let (mut files, mut version_bytes) = (Vec::new(), 0);
@@ -120,7 +121,8 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
             if version_bytes > BODY_BYTES_MAX {
                 return Err(invalid(&paths.path, format!("a version must not exceed {BODY_BYTES_MAX} bytes")));
             }
-            files.push(upload::new_file(file_name, path, &bytes));
+            let listed_type = types.get(content_types::relative(&args.directory, path));
+            files.push(upload::new_file(file_name, path, &bytes, listed_type.map(String::as_str)));
         }
         let comment = args.comment.clone().unwrap_or_default();
         let version = NewVersion { files, comment, allow_empty: args.allow_empty };

@@ -1,5 +1,5 @@
-//! `ampora export`: writes all groups and the newest version of each configuration to a directory for
-//! `ampora apply`.
+//! `ampora export`: writes all groups, the versions that they pin, and the newest version of each configuration to a
+//! directory for `ampora apply`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,9 +15,10 @@ use ampora_view::redact::{self, Certainty};
 use serde::Serialize;
 use serde_json::json;
 
+use super::content_types::{self, ContentTypes};
 use super::group_file::GroupFile;
 use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_STEM};
-use super::{error_at, invalid};
+use super::{error_at, invalid, parse_directory};
 use crate::CliError;
 use crate::args::ConnectionArgs;
 use crate::client::configs::{file_bytes, upload};
@@ -30,7 +31,7 @@ use crate::client::{CommandContext, args};
 #[derive(Debug, clap::Args)]
 pub struct ExportArgs {
     /// Directory; created if it does not exist
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = parse_directory)]
     directory: PathBuf,
     /// Replace files that differ, and remove those of objects that no longer exist
     #[arg(long)]
@@ -68,6 +69,10 @@ struct Export<'a> {
     existing: Layout,
     /// The content that each file should have after the export.
     desired: BTreeMap<PathBuf, Vec<u8>>,
+    /// The content types that the extensions of those files do not imply.
+    content_types: ContentTypes,
+    /// The versions that the files of groups pin, as the name of the configuration and a number.
+    pinned: BTreeSet<(String, u32)>,
 }
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
@@ -76,7 +81,13 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     let configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
-    let mut export = Export { directory, existing: Layout::read(directory)?, desired: BTreeMap::new() };
+    let mut export = Export {
+        directory,
+        existing: Layout::read(directory)?,
+        desired: BTreeMap::new(),
+        content_types: ContentTypes::new(),
+        pinned: BTreeSet::new(),
+    };
     let mut newest_versions = BTreeMap::new();
     let raw = VersionQuery { raw: Some(true), hash: None };
     for configuration in configurations {
@@ -91,6 +102,11 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
             warn(&path, &format!("the variable {name} seems to be a secret: use ${{env:NAME}} before you commit it"));
         }
     }
+    for (name, number) in std::mem::take(&mut export.pinned) {
+        let version = client.call(SHOW_VERSION.at([&name, &number.to_string()]).query(&raw)).await?.body;
+        export.add_configuration(&format!("{name}@{number}"), &version.files)?;
+    }
+    export.add_content_types()?;
     let result =
         ExportResult { configurations: newest_versions.len(), groups: groups.len(), ..export.write(args.force)? };
     context.show(&result.into(), RESULT)
@@ -144,7 +160,8 @@ impl Export<'_> {
                 return Err(invalid(&folder, format!("{file_name:?} cannot be the name of a file")));
             };
             if !implies_type(&path) {
-                warn(&path, "new versions will get their content type from the extension");
+                let listed = content_types::relative(self.directory, &path);
+                self.content_types.insert(listed.to_owned(), file.content_type.clone());
             }
             paths.push((file_name.to_owned(), path.clone()));
             self.desired.insert(path, bytes);
@@ -162,15 +179,12 @@ impl Export<'_> {
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());
         let assigned = group.configuration.as_ref();
         let is_older = assigned.is_some_and(|assigned| newest_versions.get(&*assigned.name) != Some(&assigned.version));
-        if is_older {
-            warn(
-                &path,
-                "the group is pinned to an older version, which is not exported: its number is valid only in this cluster",
-            );
-        }
         let is_pinned = is_older || old_file.as_ref().is_some_and(GroupFile::is_pinned);
-        let file =
-            GroupFile::of(group, assigned.map(|assigned| assigned.version).filter(|_| is_pinned), old_file.as_ref());
+        let pinned = assigned.filter(|_| is_pinned);
+        if let Some(pinned) = pinned {
+            self.pinned.insert((self.validated_name(&pinned.name)?, pinned.version));
+        }
+        let file = GroupFile::of(group, pinned.map(|pinned| pinned.version), old_file.as_ref());
         let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
@@ -181,6 +195,20 @@ impl Export<'_> {
         };
         self.desired.insert(path.clone(), bytes);
         Ok(path)
+    }
+
+    /// Adds the list of content types to the desired files, if any file needs an entry.
+    fn add_content_types(&mut self) -> Result<(), ClientError> {
+        let path = self.directory.join(content_types::FILE_NAME);
+        let old_types = content_types::read(self.directory, &self.existing);
+        if self.existing.content_types.is_some() && old_types.is_ok_and(|old| old == self.content_types) {
+            // The types are unchanged, so keep the file's comments and layout.
+            self.desired.insert(path.clone(), upload::read(&path)?);
+        } else if !self.content_types.is_empty() {
+            let text = yaml_serde::to_string(&self.content_types).map_err(|error| invalid(&path, error))?;
+            self.desired.insert(path, text.into_bytes());
+        }
+        Ok(())
     }
 
     /// Fails if an existing file is reached through a symlink. Two configurations or groups could then share the file,

@@ -9,9 +9,10 @@ use std::{fs, io};
 
 use ampora_proto::config::FILES_MAX;
 
-use super::invalid;
+use super::{content_types, invalid};
 use crate::client::args;
 use crate::client::error::ClientError;
+use crate::client::input::read_error;
 
 pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";
@@ -31,8 +32,11 @@ type Paths = BTreeMap<String, PathBuf>;
 /// The configuration files and group files found in a directory.
 #[derive(Debug)]
 pub(super) struct Layout {
+    /// The newest versions by `NAME`, and the versions that groups pin by `NAME@VERSION`.
     pub(super) configurations: BTreeMap<String, ConfigurationPaths>,
     pub(super) groups: Paths,
+    /// The list of content types, if there is one.
+    pub(super) content_types: Option<PathBuf>,
 }
 
 /// The paths of one configuration.
@@ -50,6 +54,7 @@ impl Layout {
         let root = directory.canonicalize().map_err(read_error(directory))?;
         let mut configurations = BTreeMap::new();
         for (name, path) in list_objects(&root, &directory.join(CONFIGURATIONS), &EXTENSIONS)? {
+            args::parse_version_name(&name).map_err(|error| invalid(&path, error))?;
             let files = if path.is_dir() {
                 list_files_recursively(&root, &path)?
             } else {
@@ -61,13 +66,25 @@ impl Layout {
             }
         }
         let groups = list_objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
-        Ok(Layout { configurations, groups })
+        for (name, path) in &groups {
+            args::parse_name(name).map_err(|error| invalid(path, error))?;
+        }
+        let content_types =
+            Some(directory.join(content_types::FILE_NAME)).filter(|path| path.symlink_metadata().is_ok());
+        if let Some(path) = &content_types {
+            check_inside(&root, path)?;
+        }
+        Ok(Layout { configurations, groups, content_types })
     }
 
-    /// Returns the paths of all configuration files and group files.
+    /// Returns the paths of the files of all configurations.
+    pub(super) fn configuration_files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.configurations.values().flat_map(|paths| paths.files.values())
+    }
+
+    /// Returns the paths of all files.
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        let configurations = self.configurations.values();
-        configurations.flat_map(|paths| paths.files.values()).chain(self.groups.values())
+        self.configuration_files().chain(self.groups.values()).chain(&self.content_types)
     }
 }
 
@@ -103,11 +120,7 @@ fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths
             return Err(invalid(&path, format!("expected one of the extensions {}", extensions.join(", "))));
         }
     }
-    let paths = collect_unique(paths)?;
-    for (name, path) in &paths {
-        args::parse_name(name).map_err(|error| invalid(path, error))?;
-    }
-    Ok(paths)
+    collect_unique(paths)
 }
 
 /// Lists the files of a configuration by their path relative to its folder.
@@ -178,8 +191,4 @@ fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
         return Err(invalid(path, "not a regular file"));
     }
     Ok(())
-}
-
-fn read_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
-    move |source| ClientError::File { path: path.to_owned(), source }
 }

@@ -1,16 +1,24 @@
 //! `ampora apply` and `ampora export`: read and write configurations and groups as a directory of files.
 
 pub(super) mod apply;
+mod content_types;
 pub(super) mod export;
 mod group_file;
 mod layout;
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub(super) use self::group_file::read_yaml;
 use super::error::ClientError;
+use super::input::is_standard_stream;
 use super::text::escape;
+
+/// Parses the path of the directory. Other commands take `-` for a standard stream, so it is refused here.
+fn parse_directory(text: &str) -> Result<PathBuf, &'static str> {
+    let path = PathBuf::from(text);
+    if is_standard_stream(&path) { Err("a directory cannot be a standard stream") } else { Ok(path) }
+}
 
 /// Formats a message as `path:line:column: message`, so that editors and CI systems can link to the position.
 fn error_at(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {

@@ -1,0 +1,28 @@
+//! Opens the files that commands read. The path `-` means a standard stream.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use super::error::ClientError;
+
+/// Returns whether the path stands for standard input or standard output.
+pub(super) fn is_standard_stream(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Opens a file, or standard input for `-`.
+pub(super) fn open(path: &Path) -> Result<File, ClientError> {
+    let file = if is_standard_stream(path) {
+        io::stdin().as_fd().try_clone_to_owned().map(File::from)
+    } else {
+        File::open(path)
+    };
+    file.map_err(read_error(path))
+}
+
+/// Returns a function that converts an I/O error into a [`ClientError::File`] for `path`.
+pub(super) fn read_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
+    move |source| ClientError::File { path: path.to_owned(), source }
+}
