@@ -36,7 +36,7 @@ impl Reports {
     /// Panics if the fleet does not respond as expected.
     pub fn new(count: u64) -> Self {
         let mut reports = Self { fleet: Fleet::default(), snapshot: Fleet::default(), index: 0, entries: Vec::new() };
-        reports.apply(&entry(Proposal::Initialize(Initialize { lineage: 1 })));
+        reports.apply(&entry(Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() })));
         let registered = reports.apply(&entry(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "node".into(),

@@ -45,7 +45,7 @@ number! {
     RolloutId
 }
 
-/// SHA-256 over the canonical form of a configuration version. Agents report it back as `config_hash`.
+/// The [keyed](crate::records::HashKey) hash of the files of a version. Agents report it back as `config_hash`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
 

@@ -74,6 +74,7 @@ impl OfferCache {
     async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
         // A rendering has no body of its own, so it is recreated from its template and the values of the variables.
         let rendering = consensus.view().fleet.renderings(hash).next().cloned();
+        let hash_key = consensus.view().fleet.meta().hash_key;
         let body = consensus
             .read_body(rendering.as_ref().map_or(hash, |found| found.template))
             .await
@@ -84,7 +85,7 @@ impl OfferCache {
             None => files,
             Some(rendering) => variables::render(&files, &rendering.values)
                 .ok()
-                .filter(|files| config::hash(files) == hash.0)
+                .filter(|files| hash_key.config_hash(config::hash(files)) == hash)
                 .ok_or(OfferError::Rendering(hash))?,
         };
         let offer = encode_offer(&files, hash.0);

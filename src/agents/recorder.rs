@@ -231,7 +231,10 @@ pub(super) fn record_report(
         if let (Some(body), Some(hash)) = (&parts.effective, update.effective) {
             let full = self::hash(&hash);
             let hashes = ReportHashes::new(EventKind::EffectiveConfig, full, full);
-            observe(hashes, &|| AgentEvent::EffectiveConfig { hash, body: body.bytes.clone() });
+            observe(hashes, &|| AgentEvent::EffectiveConfig {
+                hash: view.fleet.meta().hash_key.effective_hash(hash),
+                body: body.bytes.clone(),
+            });
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
             let full = hash_packages(statuses);

@@ -156,7 +156,7 @@ impl TestNodes {
         let consensus = consensus.await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let mut nodes = Self { consensus, servers: Vec::new(), clock, renewal_tasks: Mutex::default(), _dir: dir };
-        nodes.propose(Proposal::Initialize(Initialize { lineage: 1 })).await;
+        nodes.propose(Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() })).await;
         for changes in changes {
             nodes.add_node(changes).await;
         }

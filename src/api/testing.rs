@@ -258,7 +258,7 @@ impl TestApp {
         memory.state.lock().now =
             Now { boot_time: BootTime::from_ms(1_000), wall_time: WALL_TIME, fleet_time: FleetTime::from_ms(5_000) };
         let app = TestApp::with_backend(&memory, settings);
-        app.apply(Proposal::Initialize(Initialize { lineage: 0xa1 }));
+        app.apply(Proposal::Initialize(Initialize { lineage: 0xa1, ..Initialize::default() }));
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: Arc::from("node-one"),

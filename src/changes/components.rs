@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_collector::components::{Component, ComponentKind};
-use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_raft::records::{AgentRecord, Group, VersionRef};
+use ampora_raft::records::{AgentRecord, Group};
 use ampora_raft::selector::Selector;
 use ampora_rest::checks::MissingComponent;
 use ampora_view::redact;
@@ -19,6 +18,7 @@ use serde_json::Value;
 
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
+use crate::render::RenderedVersion;
 use crate::scan::AgentScan;
 use crate::{Bodies, ChangeError};
 
@@ -165,13 +165,17 @@ pub(crate) async fn require(
     bodies: &dyn Bodies,
     fleet: &Fleet,
     group: &Group,
-    version: &VersionRef,
-    files: Files,
+    RenderedVersion { version, template, files }: &RenderedVersion,
 ) -> Result<(), ChangeError> {
-    let required = run_collector_checks(files).await?.required;
-    let missing = survey_group(bodies, fleet, group, &required).await.missing;
+    let required = run_collector_checks(files.clone()).await?.required;
+    let mut missing = survey_group(bodies, fleet, group, &required).await.missing;
     if missing.is_empty() {
         return Ok(());
+    }
+    // The error reaches invited clusters and the logs of CI jobs, so it must not quote the value of a variable.
+    let written = run_collector_checks(template.clone()).await?.required;
+    for component in missing.iter_mut().filter(|missing| written.iter().all(|written| written.name != missing.r#type)) {
+        redact::REPLACEMENT.clone_into(&mut component.r#type);
     }
     Err(ChangeError::ComponentsMissing { group: Arc::clone(&group.name), version: group_version(version), missing })
 }

@@ -189,15 +189,25 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
         || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
 }
 
-/// Visits the members of a group that accept remote configuration.
+/// Visits all members of a group, also those that do not accept remote configuration at present.
 pub async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
     let selector = fleet.group(group).map(|group| &group.selector);
     let mut scan = AgentScan::new(fleet.search(selector));
     while let Some(agents) = scan.next().await {
         for agent in agents {
-            if accepts_config(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
+            if fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
                 visit(agent);
             }
         }
     }
+}
+
+/// Visits the members of a group that a rollout can reach: those that accept remote configuration.
+pub(crate) async fn visit_recipients(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
+    visit_members(fleet, group, |agent| {
+        if accepts_config(agent) {
+            visit(agent);
+        }
+    })
+    .await;
 }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use ampora_base::tasks::heavy;
 use ampora_collector::files::parses_with_content;
 use ampora_collector::variables::{self, VariableError};
-use ampora_proto::config::{self, Files};
+use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
 use ampora_raft::records::{Variables, VersionRef};
 
 use crate::groups::group_version;
-use crate::versions::read_files;
+use crate::versions::{hash_files, read_files};
 use crate::{Bodies, ChangeError, components};
 
 /// Maximum number of attempts to substitute the variables of a group and propose the change.
@@ -38,8 +38,17 @@ pub struct PreparedChange {
     /// The proposal that edits the group.
     pub proposal: Proposal,
     group: Arc<str>,
-    /// The new target version and its rendered files, or `None` if the group's target version does not change.
-    new_files: Option<(VersionRef, Files)>,
+    /// `None` if the group's target version does not change.
+    new_target: Option<RenderedVersion>,
+}
+
+/// A version with the variables of a group.
+pub(crate) struct RenderedVersion {
+    pub(crate) version: VersionRef,
+    /// The files as they are stored.
+    pub(crate) template: Files,
+    /// The files as agents get them.
+    pub(crate) files: Files,
 }
 
 impl GroupChange {
@@ -61,7 +70,7 @@ impl GroupChange {
         let name = Arc::clone(&group.name);
         let needs_rendering = sets_values || matches!(group.assign, Assign::Version { .. });
         let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
-        let (mut hashes, mut new_files) = (None, None);
+        let (mut hashes, mut new_target) = (None, None);
         if needs_rendering && let Ok(Some(version)) = fleet.version_to_assign(&group) {
             let template = match preloaded.get(&version.hash) {
                 Some(files) => files.clone(),
@@ -69,18 +78,18 @@ impl GroupChange {
             };
             let files =
                 variables::render(&template, &values).map_err(|error| variable_error(&group.name, &version, error))?;
-            let hash = ConfigHash(config::hash(&files));
+            let hash = hash_files(fleet, &files);
             hashes = Some((version.hash, hash));
             let current = fleet.group(&group.name).and_then(|old| fleet.target_version(old));
             if current.is_none_or(|current| current.hash != hash) {
                 if hash != version.hash {
                     check_syntax(&version, files.clone()).await?;
                 }
-                new_files = Some((VersionRef { hash, ..version }, files));
+                new_target = Some(RenderedVersion { version: VersionRef { hash, ..version }, template, files });
             }
         }
         group.rendered = needs_rendering.then(|| Box::new(Rendered { values, sets_values, hashes }));
-        Ok(PreparedChange { group: name, proposal: Proposal::PutGroup(group), new_files })
+        Ok(PreparedChange { group: name, proposal: Proposal::PutGroup(group), new_target })
     }
 
     /// If the change names no version number, sets it to that of the newest version.
@@ -97,16 +106,16 @@ impl GroupChange {
 impl PreparedChange {
     /// Returns the total size of the rendered files, or 0 if the target version does not change.
     pub(crate) fn new_bytes(&self) -> usize {
-        let files = self.new_files.iter().flat_map(|(_, files)| files.iter());
+        let files = self.new_target.iter().flat_map(|target| target.files.iter());
         files.map(|file| file.body.len()).sum()
     }
 
     /// Rejects the change if the group's members lack components that the new files require. `after` is the fleet with
     /// the change applied.
     pub(crate) async fn check_components(&self, bodies: &dyn Bodies, after: &Fleet) -> Result<(), ChangeError> {
-        match (&self.new_files, after.group(&self.group)) {
-            (Some((version, files)), Some(group)) if after.target_version(group) == Some(version) => {
-                components::require(bodies, after, group, version, files.clone()).await
+        match (&self.new_target, after.group(&self.group)) {
+            (Some(target), Some(group)) if after.target_version(group) == Some(&target.version) => {
+                components::require(bodies, after, group, target).await
             }
             _ => Ok(()),
         }

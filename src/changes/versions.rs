@@ -132,6 +132,11 @@ pub fn collect_files(files: Vec<File>) -> Result<Files, ChangeError> {
     })
 }
 
+/// Returns the hash that names these files in the cluster.
+pub fn hash_files(fleet: &Fleet, files: &Files) -> ConfigHash {
+    fleet.meta().hash_key.config_hash(config::hash(files))
+}
+
 /// Returns whether a version already refers to the body with this hash, which then needs no staging.
 pub fn is_stored(fleet: &Fleet, hash: ConfigHash) -> bool {
     fleet.body(&hash).is_some_and(|body| body.references > 0)

@@ -51,7 +51,7 @@ pub enum AgentEvent {
     },
     /// The agent reported the configuration that it runs, as an encoded `EffectiveConfig` message.
     EffectiveConfig {
-        /// SHA-256 of the body.
+        /// The keyed hash of the body, as responses show it.
         hash: BodyHash,
         /// The body.
         body: Bytes,
@@ -158,7 +158,7 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
             let files = files.iter().flatten();
             serialize_within_limit(&EffectiveConfigJson {
                 document: document_hash.is_none().then_some("too_large"),
-                files: files.map(FileSizeJson::new).collect(),
+                files: files.map(FileNameJson::new).collect(),
                 hash: hash.to_string(),
             })
         }
@@ -221,20 +221,19 @@ struct EffectiveConfigJson<'a> {
     /// The reason why the event has no document.
     #[serde(skip_serializing_if = "Option::is_none")]
     document: Option<&'static str>,
-    files: Vec<FileSizeJson<'a>>,
+    files: Vec<FileNameJson<'a>>,
     hash: String,
 }
 
 #[derive(Serialize)]
-struct FileSizeJson<'a> {
-    bytes: usize,
+struct FileNameJson<'a> {
     content_type: &'a str,
     name: Cow<'a, str>,
 }
 
-impl<'a> FileSizeJson<'a> {
+impl<'a> FileNameJson<'a> {
     fn new((name, file): &'a NamedFile) -> Self {
-        Self { bytes: file.body.len(), content_type: &file.content_type, name: redact::text(name) }
+        Self { content_type: &file.content_type, name: redact::text(name) }
     }
 }
 

@@ -21,7 +21,7 @@ use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{
     Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
 };
-use ampora_raft::records::RolloutRules;
+use ampora_raft::records::{HashKey, RolloutRules};
 use ampora_storage::store::Store;
 use ampora_time::Clock;
 
@@ -174,7 +174,8 @@ pub(super) async fn register(
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        match propose_at_startup(consensus, node, Initialize { lineage }).await {
+        let hash_key = HashKey(entropy::bytes());
+        match propose_at_startup(consensus, node, Initialize { lineage, hash_key }).await {
             Ok(()) | Err(RunError::Refused(Rejection::AlreadyInitialized)) => {}
             Err(error) => return Err(error),
         }

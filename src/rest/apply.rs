@@ -20,8 +20,9 @@ endpoints! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
-    /// The newest version of each configuration, by name. An entry `NAME@NUMBER` holds the files of a version that groups
-    /// of this request pin. They get the version with these files, whichever number it has; it is created if necessary.
+    /// The newest version of each configuration, by name. An entry `NAME@NUMBER` holds the files of a version that
+    /// groups of this request pin. They get the version with these files, whichever number it has. It is created if
+    /// necessary.
     #[serde(default)]
     pub configurations: BTreeMap<String, NewVersion>,
     /// The groups by name. Unlike in `PUT /groups/{name}`, omitted fields are reset to their defaults.

@@ -69,7 +69,7 @@ pub struct Contact {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ExportedRollout {
     pub rollout: NewRollout,
-    /// The hash of the version.
+    /// The plain SHA-256 of the files. Each cluster derives its own hash of the version from it.
     pub hash: String,
     /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start
     /// the rollout.

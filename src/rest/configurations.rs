@@ -171,7 +171,8 @@ pub struct Version {
     /// The name of the creator's token.
     pub created_by: Arc<str>,
     pub files: Vec<File>,
-    /// The configuration hash, which agents receive and report unless the files use variables.
+    /// The configuration hash, which agents receive and report unless the files use variables. Equal files have equal
+    /// hashes only within one cluster.
     pub hash: String,
     pub name: Arc<str>,
     pub version: u32,
@@ -193,8 +194,8 @@ pub struct CreatedVersion {
 pub struct File {
     pub content_type: Arc<str>,
     pub name: Arc<str>,
-    /// The size in bytes.
-    pub size: u32,
+    /// The size in bytes; null for viewers, because it reveals the length of secrets.
+    pub size: Option<u32>,
 }
 
 /// A version with its files.
@@ -224,7 +225,7 @@ pub struct FileWithBody {
     pub body_base64: Option<String>,
     pub content_type: String,
     pub name: String,
-    /// The size in bytes.
+    /// The size of the returned content in bytes.
     pub size: usize,
 }
 

@@ -63,7 +63,7 @@ async fn put_group(member: &Member, name: &str) {
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
-    one.submit(Proposal::Initialize(Initialize { lineage: 7 })).await.unwrap();
+    one.submit(Proposal::Initialize(Initialize { lineage: 7, ..Initialize::default() })).await.unwrap();
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }

@@ -7,6 +7,7 @@ mod backup;
 mod bulk;
 mod directory;
 mod fleet;
+mod hashes;
 mod housekeeping;
 mod node_discovery;
 mod resources;

@@ -1,7 +1,7 @@
 //! Runs the official programs with the texts that `ampora agents onboard` prints, and restarts them.
 //!
-//! A used-up token stands in for an expired one. Both refuse new agents, but only expiry would depend on the speed of the
-//! machine.
+//! A used-up token stands in for an expired one. Both refuse new agents, but only expiry would depend on the speed of
+//! the machine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,9 +69,9 @@ impl Instructions {
 }
 
 /// Waits until exactly `count` agents are known, all of them in this state, and returns their UIDs.
-fn wait_for_all(testbed: &Testbed, count: usize, state: &AgentState) -> Vec<Uuid> {
+fn wait_for_all(testbed: &Testbed, count: usize, state: AgentState) -> Vec<Uuid> {
     let agents = testbed.node.until_agents(&format!("{count} agents are {state}"), |agents| {
-        agents.len() == count && agents.iter().all(|agent| agent.state == *state)
+        agents.len() == count && agents.iter().all(|agent| agent.state == state.into())
     });
     agents.iter().map(|agent| agent.instance_uid).collect()
 }
@@ -82,15 +82,15 @@ fn an_onboarded_supervisor_returns_after_a_restart_and_names_the_cause_of_a_cras
     let instructions = Instructions::print(&testbed, "supervisor").limited_to(&testbed, 1);
     let host = testbed.client_dir("host");
     let supervisor = instructions.start_supervisor(&host, "first");
-    let uids = wait_for_all(&testbed, 1, &AgentState::Connected);
+    let uids = wait_for_all(&testbed, 1, AgentState::Connected);
     supervisor.stop();
-    wait_for_all(&testbed, 1, &AgentState::Disconnected);
+    wait_for_all(&testbed, 1, AgentState::Disconnected);
 
     let _supervisor = instructions.start_supervisor(&host, "second");
-    assert_eq!(wait_for_all(&testbed, 1, &AgentState::Connected), uids);
+    assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
     testbed.deploy(REJECTED_CONFIG);
     testbed.node.until_agent(uids[0], "the error names the cause", |agent| {
-        agent.config.why == ConfigCondition::Failed && agent.config.error.contains("unknown type")
+        agent.config.why == ConfigCondition::Failed.into() && agent.config.error.contains("unknown type")
     });
 }
 
@@ -100,12 +100,12 @@ fn collectors_that_share_one_text_have_their_own_uids_and_keep_them() {
     let instructions = Instructions::print(&testbed, "extension").limited_to(&testbed, 2);
     let hosts: [PathBuf; 2] = ["a", "b"].map(|name| testbed.client_dir(name));
     let collectors = hosts.each_ref().map(|host| instructions.start_collector(host));
-    let uids = wait_for_all(&testbed, 2, &AgentState::Connected);
+    let uids = wait_for_all(&testbed, 2, AgentState::Connected);
     collectors.into_iter().for_each(Collector::stop);
-    wait_for_all(&testbed, 2, &AgentState::Disconnected);
+    wait_for_all(&testbed, 2, AgentState::Disconnected);
 
     let _collectors = hosts.each_ref().map(|host| instructions.start_collector(host));
-    assert_eq!(wait_for_all(&testbed, 2, &AgentState::Connected), uids);
+    assert_eq!(wait_for_all(&testbed, 2, AgentState::Connected), uids);
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn pods_keep_their_uid_on_the_volume_and_have_a_token_that_does_not_expire() {
     assert!(token.expires_at.is_none() && token.uses.is_none(), "{token:?}");
     let pod = testbed.client_dir("pod");
     let supervisor = instructions.start_supervisor(&pod, "first");
-    let uids = wait_for_all(&testbed, 1, &AgentState::Connected);
+    let uids = wait_for_all(&testbed, 1, AgentState::Connected);
     supervisor.stop();
-    wait_for_all(&testbed, 1, &AgentState::Disconnected);
+    wait_for_all(&testbed, 1, AgentState::Disconnected);
 
     // The next pod gets only the volume.
     let next_pod = testbed.client_dir("next-pod");
@@ -131,5 +131,5 @@ fn pods_keep_their_uid_on_the_volume_and_have_a_token_that_does_not_expire() {
     fs::create_dir_all(next_volume.parent().unwrap()).unwrap();
     fs::rename(volume, next_volume).unwrap();
     let _supervisor = instructions.start_supervisor(&next_pod, "first");
-    assert_eq!(wait_for_all(&testbed, 1, &AgentState::Connected), uids);
+    assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
 }

@@ -5,6 +5,7 @@
 
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
+use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::SHOW_CONFIGURATION;
 use ampora_rest::endpoint::Call;
@@ -16,7 +17,7 @@ use ampora_rest::rollouts::{
     LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutState, START_ROLLOUT,
 };
 use ampora_test_kit::requests::{self, invitation, put_group, stage};
-use ampora_test_kit::{Cluster, eventually, is_transient};
+use ampora_test_kit::{Agent, Cluster, eventually, is_transient};
 use ampora_time::Clock;
 
 use super::{actions_of, agents, assert_prints, assert_refused, connect, try_read};
@@ -67,7 +68,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     let local_rollout = rollouts_of(&eu, "dev").remove(0).id;
     // This ends the local rollout.
     eu[1].call(&put_group("dev", &PutGroup { configuration: Some(None), ..PutGroup::default() }));
-    let hash = us[1].assign("edge", "a: 2");
+    let own_hash = us[1].assign("edge", "a: 2");
     check_refusals_store_nothing(&eu, &us, &local_rollout);
 
     let [first, repeated] = [(); 2].map(|()| {
@@ -77,14 +78,16 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
             .body
     });
     assert_eq!((first.region.as_deref(), &first.id), (Some("eu"), &repeated.id), "{first:?}");
+    assert_ne!(first.to.hash, own_hash, "each cluster has its own key for hashes");
     check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, &first.id);
     let actions = actions_of(&eu, &format!("{}@us", us[1].audit_of("region.send_version")[0].actor));
     assert!(actions.ends_with("rollout.pause rollout.start version.create region.accept"), "{actions}");
 
+    check_members_without_remote_configuration_count(&eu, &us);
     check_removal_cancels_scheduled_rollouts(&eu, &us);
     us.kill(1);
     for agent in &mut connected[..2] {
-        agent.wait_for_offer_of(&hash);
+        agent.wait_for_offer_of(&first.to.hash);
         agent.apply();
     }
     eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.confirmed == 2);
@@ -123,6 +126,19 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
     assert_refused(eu[1].outcome(&PAUSE_ROLLOUT.at(["1"]).in_region("us")), Code::RegionReadOnly, "eu");
     assert_prints(us, "rollouts start dev --config edge --region eu --dry-run", "us.edge@1");
     assert_refused(try_read(eu, &SHOW_CONFIGURATION.at(["us.edge"])), Code::ConfigurationNotFound, "");
+}
+
+fn check_members_without_remote_configuration_count(eu: &Cluster, us: &Cluster) {
+    let mut outside = Agent::new("prod");
+    outside.labels.push(("kind".to_owned(), "extension".to_owned()));
+    outside.capabilities &= !ACCEPTS_REMOTE_CONFIG;
+    outside.connect(eu[1].opamp_addr);
+    outside.hello();
+    let mixed = PutGroup { priority: Some(9), ..requests::selecting("conf=later || kind=extension") };
+    eu[1].call(&put_group("mixed", &mixed));
+    eu[1].until_agent(outside.uid, "the agent is a member", |agent| agent.group.as_deref() == Some("mixed"));
+    assert_refused(us[1].outcome(&start(&plan("mixed"))), Code::RegionForbidden, "1 of 2");
+    eu[1].run(&["groups", "delete", "mixed"]);
 }
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {

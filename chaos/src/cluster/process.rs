@@ -246,7 +246,7 @@ fn entropy(rng: Rng) -> Entropy {
 async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
-            let initialize = Proposal::Initialize(Initialize { lineage: 1 });
+            let initialize = Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() });
             drop(consensus.submit(origin::of_node(node), initialize).await);
         }
         let proposal = Proposal::RegisterNode(RegisterNode {

@@ -13,6 +13,7 @@ mod dispatch;
 mod downtime;
 mod enrollment;
 mod group;
+mod hash_key;
 mod health;
 mod idempotency;
 mod interner;
@@ -45,6 +46,7 @@ pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispa
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken};
 pub use group::{Assignment, Group, Pace};
+pub use hash_key::HashKey;
 pub use health::Health;
 pub use idempotency::IdempotencyRow;
 pub use interner::StringInterner;

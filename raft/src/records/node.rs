@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::HashKey;
 use crate::ids::{Epoch, NodeId};
 
 /// A registered node.
@@ -45,4 +46,6 @@ pub struct FleetMeta {
     pub feature_level: u16,
     /// Wall time of the creation, for display.
     pub founded_at: WallTime,
+    /// The key of the hashes of configurations.
+    pub hash_key: HashKey,
 }

@@ -141,6 +141,18 @@ async fn no_endpoint_returns_a_secret_to_a_viewer() {
 }
 
 #[tokio::test]
+async fn viewers_get_no_exact_size_of_a_file_with_a_secret() {
+    let (app, _) = app().await;
+    let listed_size = async |role| {
+        let request = app.request(Method::GET, "/api/v1/configurations/edge").role(role);
+        request.send().await.ok(200)["versions"][0]["files"][0]["size"].clone()
+    };
+    assert!(listed_size("viewer").await.is_null() && listed_size("operator").await.is_number());
+    let file = &app.get("/configurations/edge/versions/1").await.ok(200)["files"][0];
+    assert_eq!(file["size"], file["body"].as_str().unwrap().len());
+}
+
+#[tokio::test]
 async fn viewers_cannot_probe_secret_labels_with_selectors() {
     let (app, _) = app().await;
     let guess = "selector=db.password%3D~S*";

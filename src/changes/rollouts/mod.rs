@@ -11,7 +11,7 @@ use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Proposal, PutGroup, StartRollout};
 use ampora_raft::records::StagedPlan;
 
-use crate::members::visit_members;
+use crate::members::visit_recipients;
 use crate::render::{GroupChange, PreparedChange};
 use crate::{Bodies, ChangeError};
 
@@ -45,7 +45,7 @@ async fn check_stages_have_members(fleet: &Fleet, group: &str, plan: &StagedPlan
     if unmatched.is_empty() || fleet.group(group).is_none() {
         return Ok(());
     }
-    visit_members(fleet, group, |agent| unmatched.retain(|(_, selector)| !selector.matches(agent))).await;
+    visit_recipients(fleet, group, |agent| unmatched.retain(|(_, selector)| !selector.matches(agent))).await;
     unmatched
         .first()
         .map_or(Ok(()), |(index, _)| Err(ChangeError::StageEmpty { index: *index, group: group.to_owned() }))

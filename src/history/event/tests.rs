@@ -153,8 +153,8 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
     assert_eq!(
         body,
         json!({"hash": hash, "files": [
-            {"name": "collector.yaml", "content_type": "text/yaml", "bytes": 40},
-            {"name": "other", "content_type": "text/yaml", "bytes": 2},
+            {"name": "collector.yaml", "content_type": "text/yaml"},
+            {"name": "other", "content_type": "text/yaml"},
         ]})
     );
     let document = document.unwrap();
@@ -167,7 +167,7 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
     for large in [vec![b'x'; DOCUMENT_BYTES_MAX + 1], vec![0xff; DOCUMENT_BYTES_MAX / 2]] {
         let (body, document) = event_json(effective_config(&[("a", &large)]));
         assert_eq!(body["document"], "too_large");
-        assert_eq!(body["files"][0]["bytes"], large.len());
+        assert_eq!(body["files"][0]["name"], "a");
         assert!(document.is_none());
     }
 }

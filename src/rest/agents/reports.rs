@@ -19,7 +19,7 @@ pub struct BodyQuery {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct EffectiveConfig {
     pub files: Vec<EffectiveFile>,
-    /// The SHA-256 hash of the reported body.
+    /// The hash of the reported body. Equal bodies have equal hashes only within one cluster.
     pub hash: String,
     pub redacted: bool,
     /// With `region`: the name of the cluster.

@@ -57,7 +57,7 @@ fn log_id(index: u64) -> LogIdOf<TypeConfig> {
 fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
     let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).unwrap();
-    let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1 }));
+    let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() }));
     let payloads = [EntryPayload::Membership(membership), EntryPayload::Blank, EntryPayload::Normal(normal)];
     (300..).zip(payloads).map(|(index, payload)| EntryOf::<TypeConfig>::new(log_id(index), payload)).collect()
 }

@@ -193,7 +193,7 @@ fn dispatches() -> Vec<Proposal> {
 fn proposals() -> Vec<Proposal> {
     let file = |name: &str| FileMeta { name: name.into(), content_type: "text/yaml".into(), size: 1_000 };
     let mut samples = vec![
-        Proposal::Initialize(Initialize { lineage: u128::MAX }),
+        Proposal::Initialize(Initialize { lineage: u128::MAX, hash_key: HashKey([6; 32]) }),
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "n".into(),

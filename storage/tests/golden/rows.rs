@@ -178,6 +178,7 @@ fn rows() -> Vec<Row> {
             dispatch: 3,
             feature_level: 4,
             founded_at: WallTime::from_ms(5),
+            hash_key: HashKey([6; 32]),
         })),
         Row::Node(Arc::new(Node {
             id: NodeId(1),

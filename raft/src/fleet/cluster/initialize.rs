@@ -8,12 +8,15 @@ use crate::fleet::context::Context;
 use crate::fleet::{FIRST_LEVEL, Fleet};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::HashKey;
 
-/// Sets the lineage: the random id of the cluster's log. Rejected if the lineage is already set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Sets the lineage and the key of the cluster's hashes. Rejected if the lineage is already set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Initialize {
     /// Chosen at random by the first node.
     pub lineage: u128,
+    /// Also chosen at random by the first node.
+    pub hash_key: HashKey,
 }
 
 impl Command for Initialize {
@@ -28,6 +31,7 @@ impl Command for Initialize {
         }
         let meta = fleet.meta_mut();
         meta.lineage = lineage;
+        meta.hash_key = self.hash_key;
         meta.feature_level = meta.feature_level.max(FIRST_LEVEL);
         meta.founded_at = cx.wall_time;
         Ok(())

@@ -138,7 +138,7 @@ fn system_proposals_are_not_audited_and_operators_cannot_make_them() {
     let mut log = Log::default();
     assert_eq!(written_record(&log.apply(put_group(5))), None);
     let not_allowed = Outcome::Rejected(Rejection::NotForOperators);
-    let initialize = Proposal::Initialize(Initialize { lineage: 7 });
+    let initialize = Proposal::Initialize(Initialize { lineage: 7, ..Initialize::default() });
     assert_eq!(apply_as_operator(&mut log, initialize).outcome, not_allowed);
     let nested = put_group(6).by_operator("a".into());
     assert_eq!(apply_as_operator(&mut log, nested).outcome, not_allowed);

@@ -294,7 +294,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
 #[test]
 fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     let zone = labels(&[("zone", "secret")]);
     let first_token = EnrollmentToken { labels: zone, ..token("a", None, None) };
     log.add_enrollment_token(first_token);

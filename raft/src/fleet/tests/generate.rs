@@ -254,7 +254,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
     let body = prop::sample::select(vec![RawBody::EffectiveConfig, RawBody::Health]);
     let role = prop::sample::select(vec![Role::Viewer, Role::Operator, Role::Admin]);
     prop_oneof![
-        1 => (any::<u8>()).prop_map(|lineage| Proposal::Initialize(Initialize { lineage: u128::from(lineage) })),
+        1 => (0..256_u128).prop_map(|lineage| Proposal::Initialize(Initialize { lineage, ..Initialize::default() })),
         2 => (1..5_u64, text()).prop_map(|(node, name)| Proposal::RegisterNode(RegisterNode {
             node: NodeId(node),
             version: name.clone(),

@@ -36,7 +36,7 @@ fn set_level(level: u16) -> Proposal {
 /// Returns a fleet at this version's level, whose nodes 1 and 2 support the given levels.
 fn cluster_supporting(levels: [u16; 2]) -> Log {
     let mut log = Log::default();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     assert_eq!(log.fleet.meta().feature_level, FIRST_LEVEL);
     assert_eq!(log.outcome(set_level(FEATURE_LEVEL)), Outcome::Done);
     for (node, level) in (1..).zip(levels) {
@@ -72,7 +72,7 @@ fn a_node_can_return_to_the_older_version_until_the_level_is_raised() {
 
 #[test]
 fn a_new_proposal_is_refused_until_the_level_is_raised() {
-    Fleet::default().check_level(&Proposal::Initialize(Initialize { lineage: 5 })).unwrap();
+    Fleet::default().check_level(&Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() })).unwrap();
     let bare = Proposal::NextFeature(NextFeature);
     for proposal in [bare.clone().by_operator("".into()), bare.clone().under_lease("a".into(), Fence(1)), bare] {
         let mut log = cluster_supporting([NEXT_LEVEL; 2]);

@@ -219,9 +219,9 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
 #[test]
 fn a_fleet_can_be_initialized_only_once() {
     let mut log = Log::default();
-    assert_eq!(log.outcome(Proposal::Initialize(Initialize { lineage: 7 })), Outcome::Done);
+    assert_eq!(log.outcome(Proposal::Initialize(Initialize { lineage: 7, ..Initialize::default() })), Outcome::Done);
     assert_eq!(
-        log.outcome(Proposal::Initialize(Initialize { lineage: 8 })),
+        log.outcome(Proposal::Initialize(Initialize { lineage: 8, ..Initialize::default() })),
         Outcome::Rejected(Rejection::AlreadyInitialized)
     );
     assert_eq!(log.fleet.meta().lineage, 7);

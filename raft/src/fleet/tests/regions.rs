@@ -48,7 +48,11 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut log = CheckedLog::default();
-        log.apply(&stamped(FleetTime::ZERO, None, Proposal::Initialize(Initialize { lineage: 1 })));
+        log.apply(&stamped(
+            FleetTime::ZERO,
+            None,
+            Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() }),
+        ));
         Self { log, own_name: "eu", fleet_time: FleetTime::ZERO }
     }
 

@@ -27,7 +27,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
 #[test]
 fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     let old_fence = log.add_agent(1, "prod");
     log.add_agent(2, "prod");
     let release = SessionOp::Release {
@@ -86,7 +86,7 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
 #[test]
 fn the_audit_chain_continues_with_the_change_of_lineage() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     let note = Proposal::NoteSnapshot(NoteSnapshot { id: "snap".into(), step: SnapshotStep::Take });
     let snapshot_taken = log.apply(note.by_operator("192.0.2.7".into()));
     let Some((_, Some(Row::Audit(previous)))) = snapshot_taken.puts.first() else {
@@ -130,7 +130,7 @@ proptest::proptest! {
 #[test]
 fn tokens_created_by_other_nodes_are_removed() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     let put_token = |id: Arc<str>, n: u8| {
         Proposal::PutToken(PutToken {
             token: Token {

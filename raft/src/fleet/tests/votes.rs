@@ -17,7 +17,7 @@ use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutR
 /// tokens `other` and `third` have no labels, so their agents only report that label.
 fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
     let label = (Arc::from("env"), Arc::from("prod"));
     for (id, labels) in [("prod", vec![label]), ("other", vec![]), ("third", vec![])] {
         let token = EnrollmentToken {

@@ -29,7 +29,7 @@ pub(super) async fn adoption(
     let no_config_error = || not_reported("an effective configuration");
     let hash = record.effective.ok_or_else(no_config_error)?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await;
-    let files = files.map_err(|error| read_error(&error))?.ok_or_else(|| body_unavailable(hash))?;
+    let files = files.map_err(|error| read_error(&error))?.ok_or_else(body_unavailable)?;
     let total_bytes: usize = files.iter().map(|file| file.name.len() + file.body.len()).sum();
     if total_bytes == 0 {
         return Err(no_config_error());

@@ -19,11 +19,12 @@ async fn effective_configuration_is_redacted_or_reported_as_missing() {
     app.report(uid, AgentUpdate { effective: Some(hash), ..AgentUpdate::default() });
     let body = app.get(&path).await.ok(200);
     let expected = json!({
-        "hash": hash.to_string(),
+        "hash": app.get(&format!("/agents/{uid}")).await.ok(200)["config"]["effective_hash"],
         "files": [{"name": "", "content_type": "text/yaml", "body": "a: 1\npassword: \"[REDACTED]\"\n"}],
         "redacted": true,
     });
     assert_eq!(body, expected);
+    assert_ne!(body["hash"], hash.to_string(), "the plain hash would confirm a guess of the password");
     let raw = app.get(&format!("{path}?raw=true")).await;
     raw.problem(403, "forbidden");
     app.report(uid, AgentUpdate { effective: Some(ampora_raft::ids::BodyHash([9; 32])), ..AgentUpdate::default() });

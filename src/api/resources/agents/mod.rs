@@ -199,10 +199,10 @@ fn not_reported(what: &str) -> Problem {
     Problem::new(Code::NotReported, format_args!("the agent has not reported {what}"))
 }
 
-fn body_unavailable(hash: BodyHash) -> Problem {
+fn body_unavailable() -> Problem {
     Problem::new(
         Code::BodyUnavailable,
-        format_args!("no reachable node holds the body {hash}; the agent sends it again when it reconnects"),
+        "no reachable node holds the report; the agent sends it again when it reconnects",
     )
 }
 
@@ -219,32 +219,33 @@ async fn effective_config(
     let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
     access.audit(&api, &reader, note).await?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await.map_err(|error| read_error(&error))?;
+    let shown_hash = api.backend.view().fleet.meta().hash_key.effective_hash(hash);
     let Some(files) = files else {
-        return from_history(&api, access, hash).await.map(Json);
+        return from_history(&api, access, shown_hash).await.map(Json);
     };
     let files = heavy(move || files.iter().map(|file| access.present_file(file)).collect());
     Ok(Json(EffectiveConfig {
         files: files.await.map_err(|error| read_error(&error))?,
-        hash: hash.to_string(),
+        hash: shown_hash.to_string(),
         redacted: !access.is_raw(),
         region: None,
     }))
 }
 
 /// Falls back to history if the home node cannot provide an effective configuration. History has
-/// only the redacted form.
+/// only the redacted form, under the keyed hash.
 async fn from_history(api: &Api, access: RawAccess, hash: BodyHash) -> Result<EffectiveConfig, Problem> {
     if access.is_raw() {
-        return Err(body_unavailable(hash));
+        return Err(body_unavailable());
     }
     let stored = api.backend.history_document(hash).await;
-    let stored = stored.ok_or_else(|| body_unavailable(hash))?;
+    let stored = stored.ok_or_else(body_unavailable)?;
     let parsing = heavy(move || {
         let config = serde_json::from_str(&stored).ok();
         config.map(raw::redacted_again)
     });
     let config = parsing.await.map_err(|error| read_error(&error))?;
-    config.ok_or_else(|| body_unavailable(hash))
+    config.ok_or_else(body_unavailable)
 }
 
 /// Returns a reported body as JSON, redacted unless `access` is raw, and whether it was truncated.
@@ -259,7 +260,7 @@ async fn read_reported_json(
         .reported_json(kind, body)
         .await
         .map_err(|error| read_error(&error))?
-        .ok_or_else(|| body_unavailable(body.hash))?;
+        .ok_or_else(body_unavailable)?;
     let task = heavy(move || {
         let is_truncated = tree::truncate(&mut value);
         access.redact_unless_raw(&mut value);

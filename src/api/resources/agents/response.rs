@@ -153,7 +153,9 @@ impl<'a> AgentPresenter<'a> {
             })
             .into(),
             error: if is_error_for_desired { Arc::clone(&error) } else { Arc::from("") },
-            effective_hash: record.effective.map(|hash| hash.to_string()),
+            effective_hash: record
+                .effective
+                .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
             drifted: why.is_drifted(),
             why: why.into(),
             hint: failure::hint(why, record.uid, &error, group),

@@ -17,11 +17,11 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
-    Upload, file_metadata, find_configuration, find_version, is_stored, read_files, staging_proposals,
+    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals,
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
-use ampora_proto::config::{self, Files};
+use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
@@ -93,6 +93,7 @@ async fn show(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<PageQuery>,
+    reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
     let configuration = find_configuration(&view.fleet, &name)?;
@@ -103,7 +104,8 @@ async fn show(
     };
     let older = configuration.versions.iter().rev().filter(|version| version.number < before || before == u32::MAX);
     let (versions, next_token) = take(older, &page, |version| version.number.to_be_bytes());
-    let versions = versions.into_iter().map(|version| version_body(&configuration.name, version)).collect();
+    let role = reader.caller.role;
+    let versions = versions.into_iter().map(|version| version_body(&configuration.name, version, role)).collect();
     let body = configuration_body(configuration, versions, next_token, view.applied_index);
     Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
@@ -131,7 +133,7 @@ async fn version(
         audit_raw_read(&api, &reader, &configuration, version, None).await?;
     }
     let mut files = read_files(&api, version.hash).await?;
-    let mut metadata = version_body(&configuration.name, version);
+    let mut metadata = version_body(&configuration.name, version, reader.caller.role);
     let rendering = find_rendering(&api, version, query.hash.as_deref())?;
     let body = heavy(move || {
         if let Some(mut rendering) = rendering {
@@ -211,7 +213,7 @@ async fn create(
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
-    let hash = ConfigHash(config::hash(&files));
+    let hash = hash_files(&api.backend.view().fleet, &files);
     if !is_stored(&api.backend.view().fleet, hash) {
         stage(&api, &write, hash, &files).await?;
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_proto::config;
-use ampora_raft::records::{Configuration, Version};
+use ampora_raft::records::{Configuration, Role, Version};
 use ampora_rest::checks::Finding;
 use ampora_rest::configurations::{
     self as rest, ConfigurationSummary, ConfigurationUser, CreatedVersion, FileWithBody, VersionWithFiles,
@@ -57,11 +57,12 @@ pub(super) fn configuration_body(
     }
 }
 
-pub(super) fn version_body(name: &Arc<str>, version: &Version) -> rest::Version {
+/// Returns a version as `role` may see it. The size of a file would tell a viewer the length of its secrets.
+pub(super) fn version_body(name: &Arc<str>, version: &Version, role: Role) -> rest::Version {
     let files = version.files.iter().map(|file| rest::File {
         content_type: file.content_type.clone(),
         name: file.name.clone(),
-        size: file.size,
+        size: (role > Role::Viewer).then_some(file.size),
     });
     rest::Version {
         comment: redact::shared(&version.comment),
@@ -96,7 +97,7 @@ pub(super) fn created_version(
     let mut newest_first = configuration.versions.iter().rev();
     let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
     CreatedVersion {
-        version: version_body(&configuration.name, version),
+        version: version_body(&configuration.name, version, Role::Operator),
         same_bytes_as: earlier.map(|earlier| earlier.number),
         findings,
     }
@@ -108,11 +109,6 @@ fn file_with_body(file: &config::File, is_raw: bool) -> FileWithBody {
         (true, Ok(text)) => (Some(text.to_owned()), None),
         (true, Err(_)) => (None, Some(STANDARD.encode(&file.body))),
     };
-    FileWithBody {
-        body,
-        body_base64,
-        content_type: file.content_type.clone(),
-        name: file.name.clone(),
-        size: file.body.len(),
-    }
+    let size = body.as_ref().map_or(file.body.len(), String::len);
+    FileWithBody { body, body_base64, content_type: file.content_type.clone(), name: file.name.clone(), size }
 }

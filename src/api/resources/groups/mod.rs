@@ -89,7 +89,7 @@ async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role:
     let GroupCounts { members, taken_by } = members::of_group(&view.fleet, group).await;
     let mut body = group_body(&view.fleet, group, &members, role);
     body.taken_by = Some(taken_by.largest());
-    body.warnings = Some(warnings::of(api, &view.fleet, group).await);
+    body.warnings = Some(warnings::of(api, &view.fleet, group, role).await);
     body.applied_index = Some(view.applied_index);
     let mut response = (status, Json(body)).into_response();
     if let Some(tag) = precondition::etag(group.revision) {
@@ -162,7 +162,7 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     let StoredGroup { group, .. } = dry_run.outcome.into_result()?;
     let mut body = group_body(&dry_run.view.fleet, &group, &dry_run.counts.members, Role::Operator);
     body.taken_by = Some(dry_run.counts.taken_by.largest());
-    body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
+    body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group, Role::Operator).await);
     body.dry_run = Some(true);
     body.would_change = Some(dry_run.affected);
     Ok(Json(body).into_response())

@@ -45,7 +45,7 @@ pub(super) async fn preview(
     let fleets = FleetComparison::new(&api.change_context(origin), &view, Arc::clone(&name), edit).await?;
     let found = fleets.page(after_uid, page.limit).await;
     let warnings = match fleets.after.group(&name) {
-        Some(group) => warnings::of(&api, &fleets.after, group).await,
+        Some(group) => warnings::of(&api, &fleets.after, group, role).await,
         None => Vec::new(),
     };
     Ok(Json(GroupPreview {

@@ -90,8 +90,8 @@ async fn selector_on_reported_labels_causes_a_warning() {
     let warnings = async |selector: &str| {
         let group = put_group(&app, "prod", json!({"selector": selector})).await;
         let group = group.json();
-        let preview = format!("/groups/other/preview?selector={selector}");
-        let preview = app.get(&preview).await.ok(200);
+        let preview = format!("/api/v1/groups/other/preview?selector={selector}");
+        let preview = app.request(Method::GET, &preview).role("operator").send().await.ok(200);
         assert_eq!(preview["warnings"], group["warnings"], "{selector}");
         group["warnings"].clone()
     };
@@ -108,6 +108,10 @@ async fn selector_on_reported_labels_causes_a_warning() {
     let found_warnings = warnings("env=prod").await;
     let text = found_warnings[0].as_str().unwrap();
     assert!(text.contains("token bare decide") && text.contains("server.KEY"), "{text}");
+    for path in ["/groups/prod", "/groups/prod/preview"] {
+        let for_viewer = app.get(path).await.ok(200)["warnings"].to_string();
+        assert!(for_viewer.contains("server.KEY") && !for_viewer.contains("bare"), "{for_viewer}");
+    }
     assert_eq!(warnings("server.env=prod").await, json!([]));
     assert_eq!(warnings("*").await, json!([]));
 }

@@ -1,7 +1,7 @@
 //! Warnings about a group's selector and assignment.
 
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::Group;
+use ampora_raft::records::{Group, Role};
 
 use super::named_files;
 use crate::Api;
@@ -9,16 +9,16 @@ use crate::Api;
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;
 
-/// Returns the warnings about a group, one sentence each.
-pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
+/// Returns the warnings about a group as `role` may see them, one sentence each.
+pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
-    let labels_warning = reported_labels_warning(fleet, group).filter(|_| api.settings.agents_enroll);
+    let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
     unnamed_file_warning.into_iter().chain(labels_warning).collect()
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
-/// their enrollment token.
-fn reported_labels_warning(fleet: &Fleet, group: &Group) -> Option<String> {
+/// their enrollment token. Viewers do not get the names of the tokens.
+fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<String> {
     let mut tokens = fleet.enrollment_tokens(None).peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {
         return Some(
@@ -33,11 +33,14 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group) -> Option<String> {
     listed.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<&str> = listed.iter().map(|token| &*token.name).collect();
     let suffix = if permissive.next().is_some() { " and others" } else { "" };
+    let which = match role {
+        Role::Viewer => "at least one enrollment token".to_owned(),
+        Role::Operator | Role::Admin => format!("the enrollment token {}{suffix}", names.join(", ")),
+    };
     (!names.is_empty()).then(|| {
         format!(
-            "agents with the enrollment token {}{suffix} decide by the labels that they report whether they are in this \
-             group: give the token a label and select it by server.KEY",
-            names.join(", ")
+            "agents with {which} decide by the labels that they report whether they are in this group: give the \
+             token a label and select it by server.KEY"
         )
     })
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ampora_changes::versions::{find_configuration, find_version, read_files};
-use ampora_proto::config::encode_files;
+use ampora_proto::config::{self, encode_files};
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Grant;
 use ampora_regions::wire;
@@ -104,14 +104,16 @@ pub(crate) async fn start_rollout(
     let version = find_version(&configuration, rollout.configuration.version)?;
     let number = version.number;
     (rollout.configuration.version, rollout.max_affected) = (Some(number), query.max_affected);
+    let files = read_files(api, version.hash).await?;
+    let hash = hex::encode(config::hash(&files));
     let send = |files| {
-        let body = ExportedRollout { rollout: rollout.clone(), hash: version.hash.to_string(), files };
+        let body = ExportedRollout { rollout: rollout.clone(), hash: hash.clone(), files };
         let query = ChangeQuery { dry_run: Some(query.is_dry_run()), max_affected: None };
         post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {
-            let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
+            let files = STANDARD.encode(encode_files(&files));
             let note = region_proposal(region, None, RegionStep::SendVersion(configuration.name.clone(), number));
             write.submit_audited_step(api, note.into()).await?;
             // A request with files only stores the version and previews the rollout. One without files starts it.

@@ -11,10 +11,9 @@ use ampora_changes::files::validate_files;
 use ampora_changes::members::visit_members;
 use ampora_changes::names::{parse_selector, validate_name};
 use ampora_changes::rollouts::plan::to_proposal;
-use ampora_changes::versions::{file_metadata, is_stored, staging_proposals};
+use ampora_changes::versions::{file_metadata, hash_files, is_stored, staging_proposals};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
 use ampora_raft::records::{Gate, GateAction, Gates};
@@ -75,9 +74,10 @@ pub(crate) async fn import(
             files.ok_or_else(|| Problem::at(Code::ValidationFailed, "/files", "the files do not have this hash"))?;
         return store_version(&starter, start, files, &comment).await;
     }
+    let own_hash = hex::FromHex::from_hex(&hash).ok().map(|digest| fleet.meta().hash_key.config_hash(digest));
     let version = fleet
         .configuration(&name)
-        .and_then(|stored| stored.versions.iter().rfind(|version| version.hash.to_string() == hash));
+        .and_then(|stored| stored.versions.iter().rfind(|version| Some(version.hash) == own_hash));
     let version = version
         .ok_or_else(|| Problem::new(Code::VersionNotFound, format_args!("{name} has no version with this hash")))?;
     start.version = Some(version.number);
@@ -128,7 +128,8 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
     Ok(())
 }
 
-/// Checks the members of the group against the invitation's `selector` and `max_affected`.
+/// Checks all members of the group against the invitation's `selector` and `max_affected`. A member that does not
+/// accept remote configuration may begin to do so at any time.
 async fn check_members(
     fleet: &Fleet,
     InvitedCluster { name, invitation }: &InvitedCluster,
@@ -192,8 +193,8 @@ async fn store_version(
 ) -> Result<Response, Problem> {
     let RolloutStarter { api, write, safeguards } = *starter;
     validate_files(&files, false).await?;
-    let hash = ConfigHash(config::hash(&files));
     let mut view = api.backend.view();
+    let hash = hash_files(&view.fleet, &files);
     let mut proposals = if is_stored(&view.fleet, hash) { Vec::new() } else { staging_proposals(hash, &files)? };
     proposals.push(Proposal::CreateVersion(CreateVersion {
         configuration: start.configuration.clone(),

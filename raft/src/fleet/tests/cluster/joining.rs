@@ -24,9 +24,10 @@ impl Log {
     /// Creates a cluster of one node. The node has key 1, and there is a join token `a`.
     pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
-        for proposal in
-            [Proposal::Initialize(Initialize { lineage: 5 }), Proposal::PutPeer(PutPeer { peer: peer(1, 1) })]
-        {
+        for proposal in [
+            Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }),
+            Proposal::PutPeer(PutPeer { peer: peer(1, 1) }),
+        ] {
             assert_eq!(log.outcome(proposal), Outcome::Done);
         }
         let token = token("a", uses, expires_ms);

@@ -99,3 +99,15 @@ async fn components_can_come_from_json_files_and_aliases() {
         assert_ne!(checked["findings"][0]["severity"], "error", "{checked}");
     }
 }
+
+#[tokio::test]
+async fn the_error_about_missing_components_does_not_quote_a_variable() {
+    let app = app();
+    let text = KAFKA.replace("kafka/a: ", "kafka/a: , \"${ampora:db}\": ").replace("a]", "a, \"${ampora:db}\"]");
+    app.upload_version("edge", &text).await;
+    let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "variables": {"db": "hunter2"}});
+    let refused = put_group(&app, "prod", group).await;
+    let errors = refused.problem(409, "components_missing")["errors"].to_string();
+    assert!(errors.contains("exporter kafka") && errors.contains("exporter [REDACTED]"), "{errors}");
+    assert!(!errors.contains("hunter2"), "{errors}");
+}

@@ -1,0 +1,36 @@
+//! The secret that makes the hashes of configurations safe to show next to their redacted text.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::ids::{BodyHash, ConfigHash};
+
+/// A random key of the cluster. Without it, a reader of a redacted text cannot test guesses of the hidden parts against
+/// the hash of the text. No response contains the key, and a restore keeps it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HashKey(pub [u8; 32]);
+
+impl HashKey {
+    /// Returns the hash that names a version in this cluster. `digest` is the plain SHA-256 of its files.
+    pub fn config_hash(&self, digest: [u8; 32]) -> ConfigHash {
+        ConfigHash(self.keyed(digest))
+    }
+
+    /// Returns the hash under which responses and history show an effective configuration.
+    pub fn effective_hash(&self, body: BodyHash) -> BodyHash {
+        BodyHash(self.keyed(body.0))
+    }
+
+    /// Both inputs have a fixed length, so this needs none of HMAC's protection against length extension.
+    fn keyed(&self, digest: [u8; 32]) -> [u8; 32] {
+        Sha256::new().chain_update(self.0).chain_update(digest).finalize().into()
+    }
+}
+
+impl fmt::Debug for HashKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HashKey")
+    }
+}
