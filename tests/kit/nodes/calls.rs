@@ -29,8 +29,8 @@ pub fn refusal<R: Debug>(result: Result<R, CallError>, code: Code) -> ProblemBod
 }
 
 impl Api {
-    /// Makes a call that must succeed. Repeats it while it may, because a busy machine may be electing a leader. A
-    /// change takes effect only once.
+    /// Makes a call that must succeed. Repeats it after a transient failure, because a busy machine may be electing a
+    /// leader. A change takes effect only once.
     #[track_caller]
     pub fn call<R: DeserializeOwned + Send, Q, B>(&self, call: &Call<R, Q, B>) -> R {
         match self.outcome(call) {
