@@ -312,6 +312,6 @@ fn agent_record(n: u128) -> AgentRecord {
         released: None,
         first_seen: WallTime::from_ms(1),
         last_change: WallTime::from_ms(1),
-        custom_capabilities: Vec::new(),
+        custom_capabilities: Box::default(),
     }
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use ampora_collector::synopsis;
 use ampora_proto::attributes;
 use ampora_proto::excerpt::excerpt;
 use ampora_proto::session::Report;
@@ -11,7 +12,7 @@ use ampora_proto::wire;
 use ampora_raft::fleet::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
 };
 use ampora_storage::bodies::Bodies;
 use ampora_time::WallTime;
@@ -49,6 +50,8 @@ pub struct LargeParts {
     pub health: Option<(Health, Body)>,
     /// The encoded `EffectiveConfig` message.
     pub effective: Option<Body>,
+    /// The pipelines of the effective configuration, if they are known.
+    pipelines: Option<PipelineSet>,
 }
 
 /// An encoded part of a report.
@@ -84,6 +87,7 @@ impl LargeParts {
             description: reported.map(|reported| Arc::new(description(uid, reported))),
             health: tree.map(|tree| (health(tree), Body::of(tree))),
             effective: effective.map(Body::of),
+            pipelines: effective.and_then(synopsis::reported_pipelines),
         }
     }
 }
@@ -126,6 +130,7 @@ pub fn to_update(
         config: report.remote_config_status.as_ref().map(config_report),
         sent_hash: None,
         effective,
+        pipelines: parts.pipelines,
         components_hash: components.filter(|list| !list.hash.is_empty()).map(|list| clip_hash(&list.hash)),
         components: components
             .filter(|list| !list.components.is_empty())
@@ -321,6 +326,7 @@ mod tests {
                 error: config.error,
                 sent_hash: Some(ConfigHash([1; 32])),
                 failed_hash: Some(ConfigHash([2; 32])),
+                pipelines: Some(PipelineSet::default()),
             },
             effective: update.effective,
             components_hash: update.components_hash.map(Vec::into_boxed_slice),
@@ -331,7 +337,7 @@ mod tests {
             released: None,
             first_seen: WallTime::MAX,
             last_change: WallTime::MAX,
-            custom_capabilities: update.custom_capabilities.unwrap(),
+            custom_capabilities: update.custom_capabilities.unwrap().into(),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");

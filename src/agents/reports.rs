@@ -228,6 +228,10 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         config: later.config.or(earlier.config),
         sent_hash: later.sent_hash.or(earlier.sent_hash),
         effective: later.effective.or(earlier.effective),
+        pipelines: match (later.effective, later.sent_hash) {
+            (None, None) => earlier.pipelines,
+            (Some(_), _) | (_, Some(_)) => later.pipelines,
+        },
         components: later.components.or_else(|| {
             // A new hash invalidates the earlier list of components.
             let hash = later.components_hash.as_ref();
@@ -264,10 +268,11 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || differs(update.description.as_ref(), Some(&record.description))
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
+        || differs(update.pipelines.as_ref(), config.pipelines.as_ref())
         || differs(update.components_hash.as_deref(), record.components_hash.as_deref())
         || differs(update.components.as_ref(), record.components.as_ref())
         || differs(update.packages.as_ref(), record.packages.as_deref())
-        || differs(update.custom_capabilities.as_ref(), Some(&record.custom_capabilities));
+        || differs(update.custom_capabilities.as_deref(), Some(&*record.custom_capabilities));
     if state_differs {
         return Urgency::State;
     }

@@ -25,7 +25,7 @@ pub struct MemberCounts {
     pub matched: usize,
     /// Members that are not connected.
     pub disconnected: usize,
-    /// Connected members that accept remote configuration but do not run the target version.
+    /// Connected members that can be offered the target version but do not run it.
     pub affected: usize,
     /// Members that have confirmed the target version.
     pub confirmed: usize,
@@ -61,7 +61,7 @@ impl OverlapCounts {
 /// Returns whether an agent accepts remote configuration but does not run its target version.
 pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
-    let version = group.and_then(|group| fleet.target_version(group));
+    let version = group.and_then(|group| fleet.target_version_for(group, record));
     version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
 }
 
@@ -118,7 +118,7 @@ pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
 impl MemberCounts {
     fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
         let is_affected = is_outdated(fleet, desired, record);
-        let version = fleet.target_version(group);
+        let version = fleet.target_version_for(group, record);
         let runs_target = version.is_some_and(|version| is_confirmed(record, version.hash));
         self.matched += 1;
         if !fleet.session_valid(record) {
@@ -174,7 +174,7 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
     fleet.configurations(None).find_map(|configuration| {
         let mut versions = configuration.versions.iter().rev();
         let version = versions.find(|version| version.hash == hash)?;
-        Some(VersionRef { configuration: Arc::clone(&configuration.name), version: version.number, hash })
+        Some(configuration.reference_to(version))
     })
 }
 

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use ampora_base::tasks::heavy;
 use ampora_proto::config::{self, File, Files, FilesError};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Proposal, StageBody};
-use ampora_raft::records::{Configuration, FileMeta, Version};
+use ampora_raft::records::{Configuration, FileMeta, Synopsis, Version};
 use ampora_rest::configurations::{NewFile, NewVersion};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -172,4 +173,13 @@ pub fn file_metadata(files: &Files) -> Vec<FileMeta> {
             size: u32::try_from(file.body.len()).unwrap_or(u32::MAX),
         })
         .collect()
+}
+
+/// Summarizes the content of the files on a thread for CPU-heavy work.
+///
+/// # Errors
+/// Fails only if that thread fails.
+pub async fn synopsis(files: &Files) -> Result<Synopsis, ChangeError> {
+    let files = files.clone();
+    heavy(move || ampora_collector::synopsis::of_version(&files)).await.map_err(ChangeError::unchecked)
 }

@@ -109,6 +109,9 @@ pub enum Unchecked {
     /// The files that a supervisor merges into the configuration.
     #[strum(to_string = "local files that a supervisor adds")]
     LocalFiles,
+    /// The fields of a resource of the Kubernetes operator, apart from its labels and `spec.config`.
+    #[strum(to_string = "the other fields of the resources")]
+    Resource,
 }
 
 /// The structure of a configuration and the issues found in it.
@@ -146,6 +149,11 @@ pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
     report.findings.dedup_by_key(|finding| order(finding));
     report.findings.truncate(FINDINGS_MAX);
     report
+}
+
+/// Returns the configuration that a collector gets from the files, if any of them has content for a collector.
+pub(crate) fn merged(files: &[SourceFile<'_>]) -> Option<YamlNode> {
+    read_merged(files, &mut Findings::default()).filter(|root| !root.entries().is_empty())
 }
 
 /// Merges the files that are meant for a collector. Returns `None` if a file cannot be read, or if the files have

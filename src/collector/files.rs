@@ -6,7 +6,8 @@ use ampora_rest::checks::{CheckedConfiguration, Finding, Pipeline};
 use ampora_view::redact;
 use serde_json::Value;
 
-use crate::check::{self, SourceFile, Unchecked};
+use crate::bridge;
+use crate::check::{self, CheckReport, SourceFile, Unchecked};
 use crate::components::Component;
 use crate::yaml::{self, SyntaxError};
 
@@ -50,23 +51,10 @@ pub struct UnreadableFile {
     pub error: SyntaxError,
 }
 
-/// Checks the YAML files of a version, merged as a collector would receive them.
+/// Checks the YAML files of a version, merged as a collector would receive them. Resources for the operator's bridge
+/// are checked one by one.
 pub fn check_files(files: &Files) -> CheckedFiles {
-    let is_merged: Vec<_> = files.iter().map(is_checked_as_yaml).collect();
-    let sources = files.iter().zip(&is_merged);
-    let sources = sources
-        .map(|(file, &is_merged)| SourceFile { name: &file.name, body: if is_merged { &file.body } else { &[] } });
-    let mut found = check::check(&sources.collect::<Vec<_>>());
-    if found.required_components.is_empty() && found.pipelines.is_empty() && !files.iter().any(is_yaml) {
-        // The content types already say that the files are meant for another kind of agent.
-        found.findings.retain(|finding| ![check::FOREIGN_FILE, "no_pipelines"].contains(&finding.rule));
-        found.unchecked = [Unchecked::Content].into();
-    } else {
-        let skipped = is_merged.iter().enumerate().filter(|(_, is_merged)| !**is_merged);
-        found.findings.extend(skipped.map(|(index, _)| check::foreign_file(index)));
-        found.findings.sort_by_key(|finding| finding.severity.clone());
-        found.findings.truncate(check::FINDINGS_MAX);
-    }
+    let found = bridge::check(files).unwrap_or_else(|| check_as_collector(files));
     let pipelines = found.pipelines.into_iter().map(|pipeline| Pipeline {
         signal: pipeline.signal().to_owned(),
         exporters: pipeline.exporters,
@@ -83,6 +71,26 @@ pub fn check_files(files: &Files) -> CheckedFiles {
         ..CheckedConfiguration::default()
     };
     CheckedFiles { report, required: found.required_components }
+}
+
+/// Checks the files as those of one collector.
+fn check_as_collector(files: &Files) -> CheckReport {
+    let is_merged: Vec<_> = files.iter().map(is_checked_as_yaml).collect();
+    let sources = files.iter().zip(&is_merged);
+    let sources = sources
+        .map(|(file, &is_merged)| SourceFile { name: &file.name, body: if is_merged { &file.body } else { &[] } });
+    let mut found = check::check(&sources.collect::<Vec<_>>());
+    if found.required_components.is_empty() && found.pipelines.is_empty() && !files.iter().any(is_yaml) {
+        // The content types already say that the files are meant for another kind of agent.
+        found.findings.retain(|finding| ![check::FOREIGN_FILE, "no_pipelines"].contains(&finding.rule));
+        found.unchecked = [Unchecked::Content].into();
+    } else {
+        let skipped = is_merged.iter().enumerate().filter(|(_, is_merged)| !**is_merged);
+        found.findings.extend(skipped.map(|(index, _)| check::foreign_file(index)));
+        found.findings.sort_by_key(|finding| finding.severity.clone());
+        found.findings.truncate(check::FINDINGS_MAX);
+    }
+    found
 }
 
 fn is_yaml(file: &File) -> bool {

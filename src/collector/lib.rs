@@ -2,10 +2,12 @@
 
 mod address;
 pub mod adopt;
+pub mod bridge;
 pub mod check;
 pub mod components;
 pub mod files;
 pub mod secrets;
+pub mod synopsis;
 mod tree;
 pub mod variables;
 pub mod yaml;

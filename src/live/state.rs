@@ -2,10 +2,10 @@
 
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{AgentRecord, ReleaseReason, Session};
+use ampora_raft::records::{AgentRecord, ReleaseReason, Session, VersionRef};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::{FleetTime, WallTime};
-use ampora_view::confirmed::{accepts_config, is_confirmed};
+use ampora_view::confirmed::{accepts_config, is_confirmed, reports_status};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
 const RECONNECT_GRACE_MS: u64 = 30_000;
@@ -75,23 +75,39 @@ pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
 
 /// Returns whether an agent runs the version that it should, or why it does not.
 pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> ConfigCondition {
-    match (&desired.version, why_next_is_withheld(desired, fleet)) {
+    match (&desired.version, why_withheld(record, desired, fleet)) {
         (None, None) => ConfigCondition::Unmanaged,
         _ if !accepts_config(record) => ConfigCondition::NoCapability,
         (None, Some(withheld)) => withheld,
-        (Some(version), withheld) if is_confirmed(record, version.hash) => withheld.unwrap_or(ConfigCondition::Current),
+        (Some(version), withheld) if is_confirmed(record, version.hash) => match evidence(record, version) {
+            ConfigCondition::Diverged => ConfigCondition::Diverged,
+            condition => withheld.unwrap_or(condition),
+        },
         (Some(version), _) if record.config.failed_hash == Some(version.hash) => ConfigCondition::Failed,
         (Some(_), _) if state == AgentState::Connected => ConfigCondition::Applying,
         (Some(_), _) => ConfigCondition::Offline,
     }
 }
 
-/// Returns the reason why an agent is not offered the next version of its group, if there is one.
-fn why_next_is_withheld(desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
+/// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
+fn evidence(record: &AgentRecord, version: &VersionRef) -> ConfigCondition {
+    if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines)) {
+        ConfigCondition::Diverged
+    } else if reports_status(record) {
+        ConfigCondition::Current
+    } else {
+        ConfigCondition::Unknown
+    }
+}
+
+/// Returns the reason why an agent is not offered the version that was last assigned to its group, if there is one.
+fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
     let group = desired.group.as_deref()?;
-    let next = group.assignment.as_ref()?.next.as_ref()?;
-    if desired.version.as_ref().map(|version| version.hash) == Some(next.hash) {
+    let assigned = group.assigned()?;
+    if desired.version.as_ref().map(|version| version.hash) == Some(assigned.hash) {
         None
+    } else if !record.can_run(assigned) {
+        Some(ConfigCondition::WrongKind)
     } else if fleet.is_next_quarantined(group) {
         Some(ConfigCondition::Quarantined)
     } else {

@@ -34,6 +34,7 @@ named_enum! {
         Silent = "silent",
         BackupOverdue = "backup_overdue",
         NoCapability = "no_capability",
+        Diverged = "diverged",
     }
 }
 

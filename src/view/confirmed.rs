@@ -2,13 +2,13 @@
 
 use ampora_proto::capabilities::agent;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, ConfigStatus};
+use ampora_raft::records::{AgentRecord, ConfigStatus, VersionRef};
 
 /// Returns the hash of the configuration that the agent reports as applied. If the agent lacks the capability to report
 /// it, returns the last hash that was sent to the agent.
 pub fn running_hash(record: &AgentRecord) -> Option<ConfigHash> {
     let config = &record.config;
-    if record.capabilities & agent::REPORTS_REMOTE_CONFIG == 0 {
+    if !reports_status(record) {
         return config.sent_hash;
     }
     let reported = config.reported_hash.as_deref();
@@ -26,4 +26,14 @@ pub fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
 /// Returns whether the agent accepts remote configuration.
 pub fn accepts_config(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
+}
+
+/// Returns whether the agent reports the status of its configuration.
+pub fn reports_status(record: &AgentRecord) -> bool {
+    record.capabilities & agent::REPORTS_REMOTE_CONFIG != 0
+}
+
+/// Returns whether a member takes part in a rollout of `version`: it accepts configuration and can run that version.
+pub fn takes_part(record: &AgentRecord, version: &VersionRef) -> bool {
+    accepts_config(record) && record.can_run(version)
 }

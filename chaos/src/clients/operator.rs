@@ -16,7 +16,7 @@ use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{
     Assign, CreateDispatch, CreateVersion, Idempotency, Origin, Proposal, PutGroup, StageBody,
 };
-use ampora_raft::records::{Action, FileMeta, Pace, Target};
+use ampora_raft::records::{Action, FileMeta, Pace, Synopsis, Target};
 use ampora_raft::selector::Selector;
 use tokio::sync::oneshot;
 
@@ -167,6 +167,7 @@ impl Operator {
                 content_type: "text/yaml".into(),
                 size: u32::try_from(size).unwrap_or(0),
             }],
+            synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
         });

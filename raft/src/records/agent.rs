@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::Health;
+use super::{Health, PipelineSet};
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
@@ -47,7 +47,7 @@ pub struct AgentRecord {
     /// Wall time of the last change, for display. Changes to the session do not count.
     pub last_change: WallTime,
     /// Names of the custom capabilities that the agent announced.
-    pub custom_capabilities: Vec<Arc<str>>,
+    pub custom_capabilities: Box<[Arc<str>]>,
 }
 
 // With its reference counts, a record fills an allocation of 448 bytes. The allocator's next size is 512.
@@ -174,6 +174,8 @@ pub struct ConfigState {
     /// The hash of the last offer that was sent to the agent. It is used instead of `reported_hash` if the agent cannot
     /// report its status.
     pub sent_hash: Option<ConfigHash>,
+    /// The pipelines of the effective configuration; `None` if they are unknown or were reported before that offer.
+    pub pipelines: Option<PipelineSet>,
 }
 
 impl ConfigState {
@@ -270,6 +272,8 @@ pub struct AgentUpdate {
     pub sent_hash: Option<ConfigHash>,
     /// A new effective configuration.
     pub effective: Option<BodyHash>,
+    /// The pipelines of `effective`, if they are known and it was reported after `sent_hash` was sent.
+    pub pipelines: Option<PipelineSet>,
     /// A new hash of the components. It invalidates the list of the previous hash.
     pub components_hash: Option<Vec<u8>>,
     /// The component list for that hash.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::Synopsis;
 use crate::ids::ConfigHash;
 
 /// A named configuration with its versions.
@@ -18,6 +19,14 @@ pub struct Configuration {
     pub newest: u32,
 }
 
+impl Configuration {
+    /// Returns a reference to one of the versions, with the hash of its stored files.
+    pub fn reference_to(&self, version: &Version) -> VersionRef {
+        let Version { number, hash, synopsis, .. } = *version;
+        VersionRef { configuration: Arc::clone(&self.name), version: number, hash, synopsis }
+    }
+}
+
 /// An immutable version of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
@@ -27,6 +36,8 @@ pub struct Version {
     pub hash: ConfigHash,
     /// The files, sorted by name. Their content is in the body of `hash`.
     pub files: Vec<FileMeta>,
+    /// A summary of their content.
+    pub synopsis: Synopsis,
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
     /// Wall time of the creation, for display.
@@ -72,4 +83,6 @@ pub struct VersionRef {
     pub version: u32,
     /// The hash that agents are offered. It differs from that of the version if variables were replaced.
     pub hash: ConfigHash,
+    /// The synopsis of the version.
+    pub synopsis: Synopsis,
 }

@@ -18,6 +18,7 @@ mod health;
 mod idempotency;
 mod interner;
 mod join_token;
+mod kind;
 mod last_backup;
 mod lease;
 mod liveness;
@@ -30,6 +31,7 @@ mod rollout;
 mod rollout_plan;
 mod rollout_record;
 mod silence;
+mod synopsis;
 mod token;
 mod variables;
 
@@ -51,6 +53,7 @@ pub use health::Health;
 pub use idempotency::IdempotencyRow;
 pub use interner::StringInterner;
 pub use join_token::JoinToken;
+pub use kind::{AgentKind, ConfigKind};
 pub use last_backup::LastBackup;
 pub use lease::Lease;
 pub use liveness::Liveness;
@@ -65,5 +68,6 @@ pub use rollout_record::{
     OpenedStage, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
 };
 pub use silence::Silence;
+pub use synopsis::{PipelineSet, Synopsis};
 pub use token::{Role, Token};
 pub use variables::{Rendering, Variables};

@@ -34,7 +34,7 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
-        custom_capabilities: Vec::new(),
+        custom_capabilities: Box::default(),
     }
 }
 

@@ -27,7 +27,7 @@ fn record() -> AgentRecord {
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
-        custom_capabilities: Vec::new(),
+        custom_capabilities: Box::default(),
     }
 }
 
@@ -228,4 +228,14 @@ fn an_overdue_update_keeps_its_due_time_when_the_agent_reports_again() {
     reports.add(UID, status_update(ConfigStatus::Applying), Some(&record()), BootTime::from_ms(1_000));
     reports.add(UID, status_update(ConfigStatus::Applied), Some(&record()), BootTime::from_ms(9_000));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(1_000)));
+}
+
+#[test]
+fn pipelines_that_were_reported_before_an_offer_are_dropped() {
+    let pipelines = Some(ampora_raft::records::PipelineSet::default());
+    let report =
+        || AgentUpdate { effective: Some(ampora_raft::ids::BodyHash([1; 32])), pipelines, ..AgentUpdate::default() };
+    let offer = || AgentUpdate { sent_hash: Some(ConfigHash([1; 32])), ..AgentUpdate::default() };
+    assert_eq!(merge(report(), offer()).pipelines, None);
+    assert_eq!(merge(merge(offer(), report()), AgentUpdate::default()).pipelines, pipelines);
 }

@@ -27,7 +27,7 @@ use crate::groups::to_change;
 use crate::impact::check_limit;
 use crate::names::validate_name;
 use crate::render::GroupChange;
-use crate::versions::{Upload, file_metadata, hash_files, read_files, staging_proposals};
+use crate::versions::{Upload, file_metadata, hash_files, read_files, staging_proposals, synopsis};
 use crate::{ChangeContext, ChangeError};
 
 /// The maximum total size of the files that the changed groups get. Each is parsed, so this bounds the work.
@@ -177,6 +177,7 @@ impl Planner<'_> {
             configuration: name,
             hash,
             files: file_metadata(&files),
+            synopsis: synopsis(&files).await?,
             comment: comment.into(),
             after: Some(newest),
         };

@@ -10,6 +10,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Proposal, PutGroup, StartRollout};
 use ampora_raft::records::StagedPlan;
+use ampora_view::confirmed::takes_part;
 
 use crate::members::visit_recipients;
 use crate::render::{GroupChange, PreparedChange};
@@ -27,7 +28,7 @@ pub async fn prepare(
     new_files: &BTreeMap<ConfigHash, Files>,
 ) -> Result<PreparedChange, ChangeError> {
     if let Some(plan) = &start.plan {
-        check_stages_have_members(fleet, &start.group, plan).await?;
+        check_stages_have_members(fleet, start, plan).await?;
         plan.check()?;
     }
     let change = GroupChange { group: start.group_change(), variables: None };
@@ -38,14 +39,22 @@ pub async fn prepare(
     Ok(prepared)
 }
 
-/// Fails if the group exists and a stage's selector matches none of its members.
-async fn check_stages_have_members(fleet: &Fleet, group: &str, plan: &StagedPlan) -> Result<(), ChangeError> {
+/// Fails if the group exists and a stage's selector matches none of its members that can run the version.
+async fn check_stages_have_members(fleet: &Fleet, start: &StartRollout, plan: &StagedPlan) -> Result<(), ChangeError> {
+    let group = &*start.group;
     let stages = plan.stages.iter().enumerate();
     let mut unmatched: Vec<_> = stages.filter_map(|(index, stage)| Some((index, stage.selector()?))).collect();
     if unmatched.is_empty() || fleet.group(group).is_none() {
         return Ok(());
     }
-    visit_recipients(fleet, group, |agent| unmatched.retain(|(_, selector)| !selector.matches(agent))).await;
+    // This node may not have received the version yet.
+    let version = fleet.version_to_assign(&start.group_change()).ok().flatten();
+    visit_recipients(fleet, group, |agent| {
+        if version.as_ref().is_none_or(|version| takes_part(agent, version)) {
+            unmatched.retain(|(_, selector)| !selector.matches(agent));
+        }
+    })
+    .await;
     unmatched
         .first()
         .map_or(Ok(()), |(index, _)| Err(ChangeError::StageEmpty { index: *index, group: group.to_owned() }))

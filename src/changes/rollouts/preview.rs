@@ -9,6 +9,7 @@ use ampora_rest::changes::WouldChange;
 use ampora_rest::rollout_plans::StageAdvance;
 use ampora_rest::rollouts::{RolloutPreview, StageExample, StagePreview};
 use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
+use ampora_view::confirmed::takes_part;
 use ampora_view::redact;
 
 use crate::groups::group_version;
@@ -25,7 +26,9 @@ pub async fn of(fleet: &Fleet, record: &RolloutRecord, would_change: WouldChange
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
     let mut coverage = Coverage::default();
     visit_recipients(fleet, &record.group, |agent| {
-        coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent))
+        if takes_part(agent, &record.to) {
+            coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
+        }
     })
     .await;
     let stages =

@@ -59,7 +59,6 @@ fn wrapper(root: &YamlNode) -> Option<(&'static str, &'static str)> {
         text.text().is_some_and(|text| ["receivers:", "exporters:", "pipelines:"].iter().all(|key| text.contains(key)))
     };
     match root.get("kind").and_then(YamlNode::text) {
-        Some("OpenTelemetryCollector") => Some(("a resource of the Kubernetes operator", "spec.config")),
         Some("ConfigMap") => root.get("data")?.entries().iter().any(has_pipelines).then_some(("a ConfigMap", "data")),
         Some(_) => None,
         None => {

@@ -25,6 +25,8 @@ pub enum ProblemKind {
     Unhealthy,
     /// The agent has a session but has stopped sending messages.
     Silent,
+    /// The agent no longer runs the pipelines of the version that it confirmed.
+    Diverged,
     /// The agent has a desired version but accepts no remote configuration.
     NoCapability,
 }
@@ -134,6 +136,7 @@ impl Cause {
             (_, ConfigCondition::Failed) => (ProblemKind::ConfigFailed, record.last_change),
             (Condition::Unhealthy, _) => (ProblemKind::Unhealthy, record.health.as_ref()?.since),
             (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since?),
+            (_, ConfigCondition::Diverged) => (ProblemKind::Diverged, record.last_change),
             (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change),
             (_, _) => return None,
         };
@@ -148,6 +151,7 @@ impl Cause {
             ProblemKind::ConfigFailed => "config=failed, state!=disconnected",
             ProblemKind::Unhealthy => "state=unhealthy, config!=failed",
             ProblemKind::Silent => "state=stale, config!=failed",
+            ProblemKind::Diverged => "config=diverged, state in (healthy, unknown)",
             ProblemKind::NoCapability => "config=no_capability, state in (healthy, unknown)",
         };
         let test = match &self.pattern {

@@ -18,6 +18,9 @@ const TEXTS_MAX: usize = 8;
 /// The number of candidates that are read from the search index of the fleet at a time.
 const CANDIDATES_STEP: usize = 128;
 
+/// The value of `config` that matches every agent whose field `config.drifted` is set.
+const DRIFTED: &str = "drifted";
+
 /// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
 pub struct AgentFilter {
@@ -163,6 +166,9 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
     if *column == Column::Reserved(ReservedKey::State) {
         return Some(agent.state.as_str());
     }
+    if *column == Column::Reserved(ReservedKey::Config) {
+        return agent.config.is_drifted().then_some(DRIFTED);
+    }
     let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Reserved(ReservedKey::Configuration));
     desired.map(|version| &*version.configuration)
 }
@@ -184,7 +190,9 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
-        Some(ReservedKey::Config) => ConfigCondition::ALL.iter().map(|config| config.as_str()).collect(),
+        Some(ReservedKey::Config) => {
+            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED]).collect()
+        }
         _ => return Ok(()),
     };
     if values(test).iter().all(|value| allowed.contains(&&**value)) {

@@ -101,7 +101,7 @@ pub struct AgentConfig {
     pub error: Arc<str>,
     /// The hash of the body that `/effective-config` returns.
     pub effective_hash: Option<String>,
-    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
+    /// Whether the agent accepts remote configuration but has not confirmed the desired hash, or has diverged from it.
     pub drifted: bool,
     #[schema(value_type = ConfigCondition)]
     pub why: OrOther<ConfigCondition>,

@@ -32,6 +32,8 @@ closed_enum! {
         Failed = "failed",
         /// The next version of the group failed on too many agents.
         Quarantined = "quarantined",
+        /// The agent has confirmed the desired version, but its effective configuration lacks pipelines of that version.
+        Diverged = "diverged",
         /// The agent has not confirmed the desired version yet.
         Applying = "applying",
         /// The rollout has not reached the agent yet.
@@ -40,6 +42,10 @@ closed_enum! {
         Offline = "offline",
         /// The agent does not accept remote configuration.
         NoCapability = "no_capability",
+        /// The version of the group is made for another kind of agent, and is not offered to this one.
+        WrongKind = "wrong_kind",
+        /// The agent was sent the desired version, but cannot report whether it runs it.
+        Unknown = "unknown",
         /// The agent runs the version of its group.
         Current = "current",
         /// No configuration is assigned to the agent.
@@ -48,9 +54,10 @@ closed_enum! {
 }
 
 impl ConfigCondition {
-    /// Returns `true` if the agent accepts configuration and has not confirmed the desired version.
+    /// Returns `true` if the agent accepts configuration and has not confirmed the desired version, or has diverged
+    /// from it.
     pub fn is_drifted(self) -> bool {
-        matches!(self, Self::Failed | Self::Applying | Self::Offline)
+        matches!(self, Self::Failed | Self::Diverged | Self::Applying | Self::Offline)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::sync_channel;
 use ampora_raft::fleet::{Applied, Fleet};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
-use ampora_raft::records::FileMeta;
+use ampora_raft::records::{FileMeta, Synopsis};
 use ampora_time::{FleetTime, WallTime};
 
 use super::*;
@@ -94,6 +94,7 @@ fn create_large_rows(fixture: &mut Fixture) -> Vec<RowKey> {
                 configuration: name.clone(),
                 hash,
                 files: (0..250).map(file).collect(),
+                synopsis: Synopsis::default(),
                 comment: "".into(),
                 after: None,
             }));

@@ -7,7 +7,7 @@ use ampora_raft::proposal::{
     Assign, CreateDispatch, CreateVersion, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
     StageBody,
 };
-use ampora_raft::records::{Action, Target, Transport};
+use ampora_raft::records::{Action, Synopsis, Target, Transport};
 use ampora_raft::selector::Selector;
 use ampora_time::WallTime;
 
@@ -97,6 +97,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             configuration: format!("c{}", n % 3).into(),
             hash: hash(n),
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
         }),

@@ -33,6 +33,13 @@ pub(crate) fn selector() -> Selector {
     Selector::parse(text).unwrap()
 }
 
+pub(crate) fn synopsis() -> Synopsis {
+    let mut pipelines = PipelineSet::default();
+    pipelines.insert("traces", None);
+    pipelines.insert("traces", Some("otlp"));
+    Synopsis { kind: ConfigKind::Collector, pipelines }
+}
+
 pub(crate) fn description() -> Arc<Description> {
     let label = |scalar| Label { key: "k".into(), value: "v".into(), scalar };
     Arc::new(Description {
@@ -134,6 +141,7 @@ fn ops() -> Vec<SessionOp> {
             config: Some(ConfigReport { hash: vec![8; 32], status, error: "no".into() }),
             sent_hash: Some(hash(1)),
             effective: Some(BodyHash([2; 32])),
+            pipelines: Some(synopsis().pipelines),
             components_hash: Some(vec![3; 8]),
             components: Some(BodyHash([4; 32])),
             packages: Some(packages()),
@@ -213,6 +221,7 @@ fn proposals() -> Vec<Proposal> {
             configuration: "conf".into(),
             hash: hash(1),
             files: vec![file(""), file("extra.yaml")],
+            synopsis: synopsis(),
             comment: "why".into(),
             after: None,
         }),

@@ -16,7 +16,9 @@ use ampora_raft::rows::{Row, RowKey, RowKind};
 use ampora_storage::codec::{EnvelopeKind, encode};
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
-use super::proposals::{REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid};
+use super::proposals::{
+    REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, synopsis, token, uid,
+};
 use super::{check_bytes, check_coverage, check_round_trip};
 
 const ROWS_FILE: &str = "rows.txt";
@@ -42,6 +44,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
             failed_hash: Some(hash(2)),
             error: "no".into(),
             sent_hash: Some(hash(3)),
+            pipelines: Some(synopsis().pipelines),
         },
         effective: Some(BodyHash([4; 32])),
         components_hash: Some([5; 32].into()),
@@ -57,7 +60,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         })),
         first_seen: WallTime::from_ms(11),
         last_change: WallTime::MAX,
-        custom_capabilities: vec!["org.example.cap".into()],
+        custom_capabilities: ["org.example.cap".into()].into(),
     });
     records.collect()
 }
@@ -67,6 +70,7 @@ fn version() -> Arc<Version> {
         number: 3,
         hash: hash(1),
         files: vec![FileMeta { name: "".into(), content_type: "text/yaml".into(), size: 70_000 }],
+        synopsis: synopsis(),
         comment: "why".into(),
         created_at: WallTime::from_ms(5),
         created_by: "admin".into(),
@@ -74,7 +78,7 @@ fn version() -> Arc<Version> {
 }
 
 fn group(pace: Pace) -> Arc<Group> {
-    let reference = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2) };
+    let reference = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2), synopsis: synopsis() };
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),

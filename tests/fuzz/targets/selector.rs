@@ -68,7 +68,7 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
         description: Arc::new(description),
         server_labels,
         capabilities: 0,
-        custom_capabilities: Vec::new(),
+        custom_capabilities: Box::default(),
         health: None,
         config: ConfigState::default(),
         effective: None,

@@ -36,7 +36,8 @@ impl Fleet {
     ///
     /// The agent belongs to the matching group with the highest priority. In a tie, a group with conditions
     /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
-    /// assignment, the agent gets nothing from other groups.
+    /// assignment, the agent gets nothing from other groups. The version is always one that the agent
+    /// [can run](AgentRecord::can_run). Every offer comes from this function.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
     }
@@ -54,6 +55,12 @@ impl Fleet {
             .or_else(|| self.version_if_unconfigured(group.as_deref()?, agent))
             .cloned();
         Desired { group, version }
+    }
+
+    /// Returns the [target version](Self::target_version) of a group for one of its members, unless the member cannot
+    /// run it.
+    pub fn target_version_for<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
+        self.target_version(group).filter(|version| agent.can_run(version))
     }
 
     /// Returns an agent's position in a group's rollout of a version: 0 if the agent is in the first batch or in an
@@ -74,7 +81,7 @@ impl Fleet {
     /// rollout, because it has no working configuration to lose. It keeps the version once it has received it.
     fn version_if_unconfigured<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
-        let next = assignment.next.as_ref()?;
+        let next = assignment.next.as_ref().filter(|next| agent.can_run(next))?;
         let has_no_effective_config = agent.effective.is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
         let is_unconfigured = agent.config.reported_hash.is_none() && has_no_effective_config;
         let is_offered = agent.config.has_seen(next.hash) || is_unconfigured && !self.are_offers_stopped(&group.name);
@@ -91,7 +98,7 @@ impl Fleet {
         assignment: &'a Assignment,
         agent: &AgentRecord,
     ) -> Option<&'a VersionRef> {
-        let next = assignment.next.as_ref();
+        let next = assignment.next.as_ref().filter(|next| agent.can_run(next));
         let next_if_reached = next.filter(|next| {
             let is_covered = || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
             if agent.config.has_seen(next.hash) {
@@ -100,7 +107,7 @@ impl Fleet {
                 !self.are_offers_stopped(&group.name) && is_covered()
             }
         });
-        next_if_reached.or(assignment.settled.as_ref())
+        next_if_reached.or_else(|| assignment.settled.as_ref().filter(|settled| agent.can_run(settled)))
     }
 
     /// Returns `true` if agents that were sent the next version keep it, even if the rollout does not cover them.

@@ -18,7 +18,7 @@ use crate::fleet::{Fleet, limit_reached};
 use crate::ids::ConfigHash;
 use crate::outcome::{Rejection, StoredVersion};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{BodyMeta, Configuration, FileMeta, Version};
+use crate::records::{BodyMeta, Configuration, FileMeta, Synopsis, Version};
 
 /// Creates a version of a configuration whose body is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,8 @@ pub struct CreateVersion {
     pub hash: ConfigHash,
     /// The files, sorted by name.
     pub files: Vec<FileMeta>,
+    /// A summary of their content.
+    pub synopsis: Synopsis,
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
     /// The newest version that the proposer expects; `Some(0)` if the configuration must not exist.
@@ -68,6 +70,7 @@ impl Command for CreateVersion {
             number,
             hash: self.hash,
             files: self.files.clone(),
+            synopsis: self.synopsis,
             comment: Arc::clone(&self.comment),
             created_at: cx.wall_time,
             created_by: Arc::clone(cx.actor),

@@ -179,7 +179,7 @@ impl Fleet {
         let version = stored.versions.iter().find(|version| version.number == number);
         let version =
             version.ok_or_else(|| Rejection::UnknownVersion { configuration: Arc::clone(name), version: number })?;
-        Ok(VersionRef { configuration: Arc::clone(&stored.name), version: number, hash: version.hash })
+        Ok(stored.reference_to(version))
     }
 
     /// Returns a group if it has the revision that the operator expects.

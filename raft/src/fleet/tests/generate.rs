@@ -20,7 +20,7 @@ use crate::proposal::{
 };
 use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
-    PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Token,
+    PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Synopsis, Token,
 };
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
@@ -152,6 +152,7 @@ fn configurations() -> impl Strategy<Value = Proposal> {
                     configuration,
                     hash,
                     files: files.into_iter().map(file).collect(),
+                    synopsis: Synopsis::default(),
                     comment,
                     after,
                 })

@@ -10,6 +10,7 @@ use crate::fleet::limits::{
 use crate::fleet::sizes::encoded_bytes;
 use crate::outcome::Rejection;
 use crate::proposal::{ExpireDeliveries, Initialize};
+use crate::records::Synopsis;
 use crate::rows::RowKey;
 
 fn row_count(applied: &Applied) -> usize {
@@ -125,6 +126,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
             configuration: "edge".into(),
             hash: hash(n),
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
         })

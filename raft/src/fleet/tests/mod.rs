@@ -39,7 +39,7 @@ use crate::proposal::{
     Assign, CreateDispatch, CreateVersion, Entry, Idempotency, Mark, MarkDeliveries, MarkTo, NodeBatch, Origin,
     Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
-use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Target, Transport};
+use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Synopsis, Target, Transport};
 use crate::selector::Selector;
 
 /// A fleet, together with the index and time that are needed to apply the next log entry to it.
@@ -150,6 +150,7 @@ impl Log {
             configuration: name.into(),
             hash: hash(n),
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
         }));

@@ -11,7 +11,7 @@ use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
 use crate::proposal::{ByOperator, ProposerKind, PutRolloutRules};
-use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
+use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Synopsis};
 use crate::rows::RowKey;
 
 /// The number of entries for each kind of proposal. Used to detect a generator whose entries are all rejected.
@@ -61,6 +61,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             configuration: text.clone(),
             hash: hash(n),
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: text.clone(),
             after: None,
         }));

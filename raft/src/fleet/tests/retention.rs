@@ -7,7 +7,7 @@ use super::*;
 use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 use crate::outcome::Rejection;
 use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries, ForgetAgent};
-use crate::records::{DeliveryError, DispatchState, ReleaseReason};
+use crate::records::{DeliveryError, DispatchState, ReleaseReason, Synopsis};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -182,6 +182,7 @@ fn create_large_version(log: &mut Log, name: &str, n: u16, parts: u16) {
         configuration: name.into(),
         hash: ConfigHash(digest),
         files: Vec::new(),
+        synopsis: Synopsis::default(),
         comment: "".into(),
         after: None,
     }));
@@ -300,6 +301,7 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
             configuration: "edge".into(),
             hash: hash(n),
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: "".into(),
             after: Some(newest),
         }))

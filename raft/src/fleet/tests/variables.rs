@@ -10,7 +10,7 @@ use super::*;
 use crate::fleet::limits::VARIABLES_BYTES_MAX;
 use crate::outcome::Rejection;
 use crate::proposal::{DeleteGroup, LiftQuarantine, MoveRollout, PutRolloutRules, Rendered, RevertGroup, RolloutMove};
-use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
+use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Synopsis, Variables};
 
 fn values(value: u8) -> Variables {
     Variables::from([("site".into(), value.to_string().into())])
@@ -90,6 +90,7 @@ fn log_with_two_versions() -> CheckedLog {
             configuration: text.clone(),
             hash,
             files: Vec::new(),
+            synopsis: Synopsis::default(),
             comment: text.clone(),
             after: None,
         }));

@@ -8,7 +8,7 @@ use ampora_raft::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport};
 use ampora_time::{FleetTime, WallTime};
-use ampora_view::confirmed::{accepts_config, is_confirmed};
+use ampora_view::confirmed::{is_confirmed, takes_part};
 
 use super::health::UnhealthyPeriod;
 use super::planner::{MemberStatus, RolloutMember};
@@ -67,10 +67,6 @@ pub async fn take(fleet: &Fleet, now: FleetTime) -> BTreeMap<Arc<str>, Census> {
 }
 
 fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRecord, now: FleetTime) {
-    // Agents that do not accept remote configuration take no part in rollouts.
-    if !accepts_config(record) {
-        return;
-    }
     let Some(group) = fleet.group_of(record) else {
         return;
     };
@@ -78,6 +74,10 @@ fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &A
         return;
     };
     let open = fleet.open_rollout(&group.name).map(|open| &**open);
+    let version = open.map(|open| &open.to).or_else(|| group.assigned());
+    if !version.is_some_and(|version| takes_part(record, version)) {
+        return;
+    }
     if let Some(open) = open {
         let member_progress = member_progress(fleet, open, record, now);
         census.tally.add(member_progress);

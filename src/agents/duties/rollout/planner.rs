@@ -48,7 +48,7 @@ pub enum MemberStatus {
     Gone,
 }
 
-/// A member that accepts remote configuration.
+/// A member that takes part in the rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolloutMember {
     /// The agent.

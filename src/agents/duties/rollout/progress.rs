@@ -194,7 +194,7 @@ pub async fn propose_progress(
 #[cfg(test)]
 pub(super) mod tests {
     use ampora_raft::ids::{ConfigHash, RolloutId};
-    use ampora_raft::records::{RolloutPlan, VersionRef};
+    use ampora_raft::records::{RolloutPlan, Synopsis, VersionRef};
     use ampora_time::WallTime;
 
     use super::*;
@@ -204,7 +204,12 @@ pub(super) mod tests {
             id: RolloutId(1),
             group: "g".into(),
             from: None,
-            to: VersionRef { configuration: "edge".into(), version: 1, hash: ConfigHash([1; 32]) },
+            to: VersionRef {
+                configuration: "edge".into(),
+                version: 1,
+                hash: ConfigHash([1; 32]),
+                synopsis: Synopsis::default(),
+            },
             plan: RolloutPlan::AllAtOnce,
             started_by: "ada".into(),
             started_at: WallTime::ZERO,

@@ -59,6 +59,17 @@ pub(super) fn hint(condition: ConfigCondition, uid: InstanceUid, error: &str, gr
             "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
              into its supervisor's file and restart the supervisor, or take the agent out of the group"
         }
+        ConfigCondition::WrongKind => {
+            "the configuration of the group is made for another kind of agent, so this agent keeps what it has: give it \
+             a group of its own"
+        }
+        ConfigCondition::Diverged => {
+            "the agent confirmed the configuration, but reports that it runs without some of its pipelines or \
+             exporters: look for local files that override it, then restart the agent"
+        }
+        ConfigCondition::Unknown => {
+            "the agent was sent the configuration, but does not announce ReportsRemoteConfig, so it cannot confirm it"
+        }
         ConfigCondition::Offline => "the agent is not connected: it gets the configuration when it returns",
         ConfigCondition::Applying => {
             "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"

@@ -6,7 +6,8 @@ use ampora_live::state::{StateContext, config_condition};
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
-    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, VersionRef,
+    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, Synopsis,
+    VersionRef,
 };
 use ampora_rest::agents::{AgentState, ConfigCondition as Condition};
 use ampora_time::{FleetTime, WallTime};
@@ -54,7 +55,7 @@ fn released_agent_is_stale_only_after_a_drain() {
 
 #[test]
 fn drift_follows_the_latest_status_report() {
-    use Condition::{Applying, Current, Failed, NoCapability, Offline};
+    use Condition::{Applying, Current, Failed, NoCapability, Offline, Unknown};
 
     let desired_hash = ConfigHash([1; 32]);
     let other = vec![2; 32];
@@ -73,7 +74,12 @@ fn drift_follows_the_latest_status_report() {
         record.config = config;
         let desired = Desired {
             group: None,
-            version: Some(VersionRef { configuration: Arc::from("edge"), version: 1, hash: desired_hash }),
+            version: Some(VersionRef {
+                configuration: Arc::from("edge"),
+                version: 1,
+                hash: desired_hash,
+                synopsis: Synopsis::default(),
+            }),
         };
         let (fleet, unassigned) = (Fleet::default(), Desired::default());
         let found = config_condition(&record, &desired, &fleet, state);
@@ -97,7 +103,7 @@ fn drift_follows_the_latest_status_report() {
         (all, failed.clone(), connected, true, Failed),
         (all, failed, gone, true, Failed),
         (incapable, unreported(), connected, false, NoCapability),
-        (no_status, sent.clone(), connected, false, Current),
+        (no_status, sent.clone(), connected, false, Unknown),
         (no_status, unreported(), connected, true, Applying),
         (all, sent, connected, true, Applying),
     ] {

@@ -17,7 +17,7 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
-    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals,
+    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals, synopsis,
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
@@ -221,6 +221,7 @@ async fn create(
         configuration: Arc::clone(&name),
         hash,
         files: file_metadata(&files),
+        synopsis: synopsis(&files).await?,
         comment: Arc::from(comment),
         // An out-of-range `If-Match` value never matches the newest version.
         after: expected_newest.map(|newest| u32::try_from(newest).unwrap_or(u32::MAX)),

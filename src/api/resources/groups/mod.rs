@@ -1,5 +1,6 @@
 //! `/groups`: manages groups and their assignments, and reports their progress.
 
+mod kinds;
 mod named_files;
 mod preview;
 mod response;

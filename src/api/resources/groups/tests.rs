@@ -9,6 +9,7 @@ use crate::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;
+mod kinds;
 mod variables;
 
 async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {

@@ -1,10 +1,17 @@
 //! Warnings about a group's selector and assignment.
 
+use std::time::Duration;
+
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, Role};
 
-use super::named_files;
+use super::{kinds, named_files};
 use crate::Api;
+
+/// Maximum number of effective configurations that are read for one warning.
+pub(super) const SAMPLE_SIZE: usize = 4;
+/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;
@@ -13,7 +20,7 @@ const LISTED_TOKENS_MAX: usize = 3;
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
     let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
-    unnamed_file_warning.into_iter().chain(labels_warning).collect()
+    kinds::warnings(api, fleet, group).await.into_iter().chain(unnamed_file_warning).chain(labels_warning).collect()
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from

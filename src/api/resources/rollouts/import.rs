@@ -11,7 +11,7 @@ use ampora_changes::files::validate_files;
 use ampora_changes::members::visit_members;
 use ampora_changes::names::{parse_selector, validate_name};
 use ampora_changes::rollouts::plan::to_proposal;
-use ampora_changes::versions::{file_metadata, hash_files, is_stored, staging_proposals};
+use ampora_changes::versions::{file_metadata, hash_files, is_stored, staging_proposals, synopsis};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
@@ -200,6 +200,7 @@ async fn store_version(
         configuration: start.configuration.clone(),
         hash,
         files: file_metadata(&files),
+        synopsis: synopsis(&files).await?,
         comment: comment.into(),
         after: None,
     }));

@@ -110,6 +110,9 @@ fn of_agents(problem: SharedProblem) -> Concern {
         ProblemKind::Silent => {
             (ConcernCode::Silent, "has stopped sending heartbeats", "have stopped sending heartbeats")
         }
+        ProblemKind::Diverged => {
+            (ConcernCode::Diverged, "lacks pipelines of its configuration", "lack pipelines of their configuration")
+        }
         ProblemKind::NoCapability => {
             (ConcernCode::NoCapability, "does not accept remote configuration", "do not accept remote configuration")
         }

@@ -2,7 +2,7 @@
 
 use ampora_raft::ids::{DispatchId, Fence, RolloutId};
 use ampora_raft::proposal::*;
-use ampora_raft::records::{RolloutCounts, RolloutRules};
+use ampora_raft::records::{RolloutCounts, RolloutRules, Synopsis};
 
 use super::super::rows::access::BROWSER_CHANGES;
 use super::super::rows::rollouts::ROLLOUT_STATES;
@@ -26,6 +26,7 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         configuration: "conf".into(),
         hash: hash(1),
         files: Vec::new(),
+        synopsis: Synopsis::default(),
         comment: "why".into(),
         after: Some(7),
     }));

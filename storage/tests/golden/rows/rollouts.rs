@@ -12,7 +12,8 @@ use super::{hash, uid};
 
 /// Returns the rollout state of a group, once filled in and once empty, and the rollout rules.
 pub(super) fn group_states_and_rules() -> [Row; 3] {
-    let reference = VersionRef { configuration: "conf".into(), version: 3, hash: hash(2) };
+    let reference =
+        VersionRef { configuration: "conf".into(), version: 3, hash: hash(2), synopsis: Synopsis::default() };
     let candidate = Candidate {
         base: 1 << 40,
         size: 10,
@@ -51,7 +52,8 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
 
 /// Returns a rollout record in every state, and idempotency rows with the outcomes of requests about rollouts.
 pub(crate) fn records_and_outcomes() -> Vec<Row> {
-    let version = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2) };
+    let version =
+        |version| VersionRef { configuration: "conf".into(), version, hash: hash(2), synopsis: Synopsis::default() };
     let records = ROLLOUT_STATES.map(|state| {
         let is_slow_start = state == RolloutState::Running;
         Arc::new(RolloutRecord {

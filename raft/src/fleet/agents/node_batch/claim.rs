@@ -105,6 +105,6 @@ pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> Ag
         released: None,
         first_seen: cx.wall_time,
         last_change: cx.wall_time,
-        custom_capabilities: Vec::new(),
+        custom_capabilities: Box::default(),
     }
 }

@@ -77,6 +77,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
     // Record the offer before the status: if an update contains both, the offer happened first.
     if let Some(hash) = update.sent_hash {
         agent.config.sent_hash = Some(hash);
+        agent.config.pipelines = None;
     }
     let is_unhealthy = agent.health.as_ref().is_some_and(|health| !health.healthy);
     if let Some(report) = &update.config {
@@ -85,6 +86,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
     clear_resolved_failure(&mut agent.config, is_unhealthy);
     if let Some(effective) = update.effective {
         agent.effective = Some(effective);
+        agent.config.pipelines = update.pipelines;
     }
     if let Some(hash) = &update.components_hash
         && agent.components_hash.as_deref() != Some(hash)
@@ -99,7 +101,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
         agent.packages = Some(Box::new(packages.clone()));
     }
     if let Some(names) = &update.custom_capabilities {
-        agent.custom_capabilities.clone_from(names);
+        agent.custom_capabilities = names.as_slice().into();
     }
 }
 

@@ -13,7 +13,7 @@ use ampora_raft::proposal::{
     CreateDispatch, CreateVersion, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode, SessionOp,
     SetLabels, StageBody,
 };
-use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Target, Transport};
+use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Synopsis, Target, Transport};
 use ampora_time::{FleetTime, WallTime};
 
 use super::planner::{RetentionPlanner, RetentionRules, RetentionStep};
@@ -251,6 +251,7 @@ fn the_number_of_versions_is_bounded() {
                 configuration: name.into(),
                 hash,
                 files: Vec::new(),
+                synopsis: Synopsis::default(),
                 comment: "".into(),
                 after: None,
             }));
@@ -347,6 +348,7 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
         configuration: "a".into(),
         hash,
         files: Vec::new(),
+        synopsis: Synopsis::default(),
         comment: "".into(),
         after: None,
     }));

@@ -9,7 +9,7 @@ use ampora_raft::proposal::{
     RolloutMove, SessionOp, SetLabels, StageBody, StageMove, StartRollout, SteerRollout,
 };
 use ampora_raft::records::{
-    AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
+    AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan, Synopsis,
 };
 use ampora_raft::selector::Selector;
 use ampora_time::{FleetTime, WallTime};
@@ -44,6 +44,7 @@ impl TestRollout {
                 configuration: "edge".into(),
                 hash: HASH,
                 files: Vec::new(),
+                synopsis: Synopsis::default(),
                 comment: "".into(),
                 after: None,
             }),

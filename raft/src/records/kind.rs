@@ -1,0 +1,102 @@
+//! The kinds of configurations and of agents, and the rule that matches them.
+//!
+//! OpAMP does not say which files an agent understands, and some agents do harm with files that were made for others.
+//! See `docs/adr/2026-12-26-kinds.md`.
+
+use serde::{Deserialize, Serialize};
+
+use super::{AgentRecord, Description, VersionRef};
+
+/// The `service.name` of the operator's bridge.
+const BRIDGE_TYPE: &str = "io.opentelemetry.operator-opamp-bridge";
+/// The attribute in which newer bridges report their mode.
+const BRIDGE_MODE_KEY: &str = "opentelemetry.io/opamp.bridge.mode";
+/// The attribute that every OpenTelemetry SDK adds to its resource.
+const SDK_LANGUAGE_KEY: &str = "telemetry.sdk.language";
+
+/// The program for which the files of a version were written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ConfigKind {
+    /// The files are not recognized, or there are none.
+    #[default]
+    Other,
+    /// The files configure a collector.
+    Collector,
+    /// Every file is a collector resource of the Kubernetes operator, and is named `namespace/name`.
+    Bridge,
+    /// There is such a resource, but it has another name or stands beside other files.
+    Unusable,
+}
+
+/// The program that an agent is, according to its description.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AgentKind {
+    /// The bridge of the Kubernetes operator. It deletes every collector that it manages and that an offer leaves out.
+    Bridge,
+    /// An SDK inside an application. It may drop its settings for an offer that lacks its file.
+    Sdk,
+    /// A collector, or a program that is not recognized.
+    Other,
+}
+
+impl AgentKind {
+    /// Returns `true` if agents of this kind may be offered a configuration of the kind `config`.
+    pub fn can_run(self, config: ConfigKind) -> bool {
+        match config {
+            ConfigKind::Other => self != Self::Bridge,
+            ConfigKind::Collector => self == Self::Other,
+            ConfigKind::Bridge => self == Self::Bridge,
+            ConfigKind::Unusable => false,
+        }
+    }
+}
+
+impl Description {
+    /// Returns the kind of the agent. Labels that operators set have no influence on it.
+    pub fn kind(&self) -> AgentKind {
+        let value = |key: &str| self.intact_labels().find(|label| *label.key == *key).map(|label| &*label.value);
+        let is_bridge = match value(BRIDGE_MODE_KEY) {
+            // In this mode, the bridge stands for one collector, takes its ordinary files, and deletes nothing.
+            Some(mode) => mode != "standalone",
+            None => *self.agent_type == *BRIDGE_TYPE,
+        };
+        if is_bridge {
+            return AgentKind::Bridge;
+        }
+        match value(SDK_LANGUAGE_KEY) {
+            // A collector is written in Go, and may report the SDK of its own telemetry.
+            None | Some("go") => AgentKind::Other,
+            Some(_) => AgentKind::Sdk,
+        }
+    }
+}
+
+impl AgentRecord {
+    /// Returns `true` if the version is of a kind that the agent can run.
+    pub fn can_run(&self, version: &VersionRef) -> bool {
+        self.description.kind().can_run(version.synopsis.kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::Label;
+
+    #[test]
+    fn the_kind_of_an_agent_follows_its_description() {
+        for (agent_type, label, expected) in [
+            (BRIDGE_TYPE, (BRIDGE_MODE_KEY, "operator"), AgentKind::Bridge),
+            (BRIDGE_TYPE, ("os.family", "linux"), AgentKind::Bridge),
+            ("renamed", (BRIDGE_MODE_KEY, "a future mode"), AgentKind::Bridge),
+            (BRIDGE_TYPE, (BRIDGE_MODE_KEY, "standalone"), AgentKind::Other),
+            ("checkout", (SDK_LANGUAGE_KEY, "nodejs"), AgentKind::Sdk),
+            ("otelcol", (SDK_LANGUAGE_KEY, "go"), AgentKind::Other),
+            ("otelcol", ("os.family", "linux"), AgentKind::Other),
+        ] {
+            let labels = vec![Label { key: label.0.into(), value: label.1.into(), scalar: true }];
+            let description = Description { agent_type: agent_type.into(), labels, ..Description::default() };
+            assert_eq!(description.kind(), expected, "{description:?}");
+        }
+    }
+}
