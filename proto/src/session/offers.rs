@@ -12,6 +12,7 @@
 //! | the offer was not confirmed as written | all | 60 s, doubling to 1 h |
 //! | the agent reported no status for it (C-139) | reporting | 60 s (polling agents: 10 s), then doubling to 1 h |
 //! | the reply may have been lost | polling, not reporting | 30 s, 60 s, then never |
+//! | the offer was made in an earlier session | polling, not reporting | none, once |
 //! | a new process reports no configuration | all | none |
 //! | after a restart or after APPLIED, the agent reports another hash (C-121) | reporting | none, then 60 s, doubling |
 //! | another offer was made in between, and its result is unknown | reporting | none |
@@ -378,7 +379,11 @@ impl OfferState {
         let previous = self.offered.filter(|offered| offered.hash == hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
         let previous = previous.filter(|offered| !offered.ran_before_restart(now));
-        let tries = previous.map_or(0, |offered| offered.tries).saturating_add(1);
+        let tries = match previous.map(|offered| offered.tries) {
+            // The earlier session has probably repeated the offer already.
+            Some(0) if !recipient.reports_status() => UNREPORTED_TRIES_MAX,
+            tries => tries.unwrap_or(0).saturating_add(1),
+        };
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
             && matches!(failure.recovery, Recovery::HealthySince(_))
@@ -431,7 +436,7 @@ impl LastOffer {
         } else if self.lost || self.superseded && recipient.reports_status() {
             Some(if self.tries <= 1 { BootTime::ZERO } else { retry_at(self.tries - 1) })
         } else if !recipient.reports_status() {
-            let is_repeated = is_polling && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
+            let is_repeated = is_polling && self.tries < UNREPORTED_TRIES_MAX;
             let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));
             is_repeated.then(|| self.at + wait_ms)
         } else if self.tries == 0 {

@@ -266,6 +266,14 @@ fn an_offer_in_a_possibly_lost_reply_is_repeated() {
         offer_count += u32::from(reply == offer(A));
     }
     assert_eq!(offer_count, 2, "the offer should be repeated exactly twice");
+
+    let stored = StoredState { known: true, has_description: true, sent_hash: Some(A), ..StoredState::default() };
+    let mut on_other_node = TestSession::from_stored(&stored);
+    on_other_node.transport = Transport::Http;
+    on_other_node.session.set_desired(Some(A));
+    assert_eq!(on_other_node.reply_to(full_report(100).capabilities(capabilities)), offer(A));
+    on_other_node.advance(OFFER_RETRY_MAX_MS);
+    assert_eq!(on_other_node.reply_to(heartbeat(101).capabilities(capabilities)), ACK);
 }
 
 #[test]
