@@ -70,9 +70,9 @@ pub struct PutArgs {
     /// unless --as is given
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// File name sent to agents; some agents ignore unnamed files
+    /// File name sent to agents, once for each file; some agents ignore unnamed files
     #[arg(long = "as", value_name = "FILENAME")]
-    file_name: Option<String>,
+    file_names: Vec<String>,
     /// Content type sent to agents, such as application/yaml [default: follows from the extension]
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -169,7 +169,7 @@ pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(),
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let query = UploadQuery { allow_empty: args.allow_empty.then_some(true), comment: args.comment };
     let call = CREATE_VERSION.at([&args.name]).query(&query);
-    let call = match upload::content(&args.files, args.file_name.as_deref(), args.content_type.as_deref())? {
+    let call = match upload::content(&args.files, &args.file_names, args.content_type.as_deref())? {
         Content::Yaml(bytes) => call.raw_body("text/yaml", bytes),
         Content::Files(version) => call.body(&version),
     };

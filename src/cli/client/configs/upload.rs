@@ -26,21 +26,19 @@ pub(super) enum Content {
 /// Builds the request body that creates a version from `files`. `given_type` is the content type of all of them.
 pub(super) fn content(
     files: &[PathBuf],
-    file_name: Option<&str>,
+    file_names: &[String],
     given_type: Option<&str>,
 ) -> Result<Content, ClientError> {
     let usage_error = |text: &str| Err(ClientError::Usage(text.to_owned()));
-    let entries = match (files, file_name) {
-        ([file], None) => {
+    let entries = match (files, file_names) {
+        ([file], []) => {
             let bytes = read(file)?;
             if given_type.unwrap_or_else(|| content_type("", file, &bytes)) == "text/yaml" {
                 return Ok(Content::Yaml(Bytes::from(bytes)));
             }
             vec![new_file("", file, &bytes, given_type)]
         }
-        ([file], Some(name)) => vec![new_file(name, file, &read(file)?, given_type)],
-        (_, Some(_)) => return usage_error("--as names one file; several keep their own names"),
-        (files, None) => {
+        (files, []) => {
             let mut entries = Vec::new();
             for file in files {
                 let name = file.file_name().and_then(|name| name.to_str());
@@ -51,6 +49,12 @@ pub(super) fn content(
             }
             entries
         }
+        (files, names) if files.len() == names.len() => {
+            let entries =
+                files.iter().zip(names).map(|(file, name)| Ok(new_file(name, file, &read(file)?, given_type)));
+            entries.collect::<Result<_, ClientError>>()?
+        }
+        (_, _) => return usage_error("give --as once for each file, or not at all"),
     };
     Ok(Content::Files(NewVersion { files: entries, ..NewVersion::default() }))
 }
@@ -106,37 +110,36 @@ mod tests {
             path
         };
         let (yaml, json_file) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
-        let uploaded_files = |files: &[&PathBuf], name| {
+        let uploaded_files = |files: &[&PathBuf], names: &[&str]| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
-            match content(&files, name, None) {
+            match content(&files, &names.iter().map(ToString::to_string).collect::<Vec<_>>(), None) {
                 Ok(Content::Files(version)) => json!(version.files),
                 other => panic!("{other:?}"),
             }
         };
-        assert!(
-            matches!(content(std::slice::from_ref(&yaml), None, None), Ok(Content::Yaml(bytes)) if bytes == "a: 1")
-        );
+        assert!(matches!(content(std::slice::from_ref(&yaml), &[], None), Ok(Content::Yaml(bytes)) if bytes == "a: 1"));
         let json = "application/json";
-        assert_eq!(uploaded_files(&[&json_file], None), json!([{"name": "", "content_type": json, "body": "{}"}]));
+        assert_eq!(uploaded_files(&[&json_file], &[]), json!([{"name": "", "content_type": json, "body": "{}"}]));
         assert_eq!(
-            uploaded_files(&[&json_file], Some("telemetry")),
+            uploaded_files(&[&json_file], &["telemetry"]),
             json!([{"name": "telemetry", "content_type": json, "body": "{}"}])
         );
         assert_eq!(
-            uploaded_files(&[&yaml, &json_file], None),
+            uploaded_files(&[&yaml, &json_file], &[]),
             json!([
                 {"name": "a.yaml", "content_type": "text/yaml", "body": "a: 1"},
                 {"name": "sdk.json", "content_type": json, "body": "{}"},
             ])
         );
+        assert_eq!(uploaded_files(&[&yaml, &json_file], &["prod/a", "prod/b"])[1]["name"], "prod/b");
         let binary = write("x.bin", b"\xff");
         assert_eq!(
-            uploaded_files(&[&binary], None),
+            uploaded_files(&[&binary], &[]),
             json!([{"name": "", "content_type": "application/octet-stream", "body_base64": "/w=="}])
         );
         let both = [yaml, PathBuf::from("-")];
-        for name in [None, Some("x")] {
-            assert!(matches!(content(&both, name, None), Err(ClientError::Usage(_))));
+        for names in [&[][..], &["x".to_owned()]] {
+            assert!(matches!(content(&both, names, None), Err(ClientError::Usage(_))));
         }
     }
 }
