@@ -1,6 +1,7 @@
 //! Converts agents' reports into record updates, and stores their large parts (*bodies*) in files.
 //!
-//! All fields are truncated, so that a record stays within its size limit whatever an agent sends.
+//! All fields are truncated, so that a record stays within its size limit whatever an agent sends. Texts are redacted
+//! here, before the log, the audit or a backup can copy them. Labels are not, because selectors must match them exactly.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use prost::Message;
 use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
 use super::labels;
 
-/// The size to which a long error is shortened before redaction.
+/// The size to which a long text is shortened before redaction.
 ///
 /// Redaction runs before the final truncation, because truncating could remove the key by which a secret is recognized.
 const REDACTION_INPUT_BYTES_MAX: usize = 8 * 1024;
@@ -165,9 +166,9 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
     let identity = attributes::identity(&attributes, uid);
     let (labels, truncated) = labels::select_within_limits(attributes, reported);
     Description {
-        name: clip_to(&identity.name, NAME_BYTES_MAX),
-        agent_type: clip_to(&identity.agent_type, TYPE_BYTES_MAX),
-        agent_version: clip_to(&identity.agent_version, SHORT_TEXT_BYTES_MAX),
+        name: redacted_prefix(&identity.name, NAME_BYTES_MAX),
+        agent_type: redacted_prefix(&identity.agent_type, TYPE_BYTES_MAX),
+        agent_version: redacted_prefix(&identity.agent_version, SHORT_TEXT_BYTES_MAX),
         labels,
         truncated,
     }
@@ -178,7 +179,7 @@ fn health(tree: &wire::ComponentHealth) -> Health {
     Health {
         healthy: tree.healthy,
         precedes_offer: false,
-        status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
+        status: redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
         last_error: clip_error(&tree.last_error),
         since: WallTime::ZERO,
         body: None,
@@ -221,22 +222,20 @@ fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
     totals
 }
 
-/// Truncates an error for a record. Keeps both ends, because the cause is usually in the last
-/// lines.
+/// Redacts and truncates an error for a record.
 pub fn clip_error(text: &str) -> Arc<str> {
-    if text.len() <= REPORTED_ERROR_BYTES_MAX {
-        return text.into();
-    }
-    let shortened = excerpt(text, REDACTION_INPUT_BYTES_MAX);
-    excerpt(&redact::text(&shortened), REPORTED_ERROR_BYTES_MAX).into()
+    redacted_excerpt(text, REPORTED_ERROR_BYTES_MAX)
 }
 
-fn clip_to(text: &str, bytes_max: usize) -> Arc<str> {
-    let mut end = text.len().min(bytes_max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].into()
+/// Redacts and truncates a message. Keeps both ends, because the cause is usually in the last lines.
+fn redacted_excerpt(text: &str, bytes_max: usize) -> Arc<str> {
+    excerpt(&redact::text(&excerpt(text, REDACTION_INPUT_BYTES_MAX)), bytes_max).into()
+}
+
+/// Redacts a name, and keeps its beginning.
+fn redacted_prefix(text: &str, bytes_max: usize) -> Arc<str> {
+    let text = redact::text(&text[..text.floor_char_boundary(REDACTION_INPUT_BYTES_MAX)]);
+    text[..text.floor_char_boundary(bytes_max)].into()
 }
 
 fn clip_hash(hash: &[u8]) -> Vec<u8> {
@@ -260,6 +259,20 @@ mod tests {
         assert!(clipped.starts_with("collector exited\n") && clipped.ends_with(" was refused"), "{clipped}");
         assert!(!clipped.contains("cr3t"), "{clipped}");
         assert_eq!(&*clip_error("short"), "short");
+    }
+
+    #[test]
+    fn short_texts_are_redacted_too() {
+        let text = "postgres://otel:hunter2@db/otel";
+        let tree = wire::ComponentHealth { status: text.into(), last_error: text.into(), ..Default::default() };
+        let status = wire::RemoteConfigStatus { error_message: text.into(), ..Default::default() };
+        let value = Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(text.into())) });
+        let keys = ["host.name", "service.name", "service.version"];
+        let attributes = keys.map(|key| wire::KeyValue { key: key.to_owned(), value: value.clone() });
+        let reported = wire::AgentDescription { identifying_attributes: attributes.into(), ..Default::default() };
+        let described = Description { labels: Vec::new(), ..description(InstanceUid::nil(), &reported) };
+        let stored = format!("{:?}", (health(&tree), config_report(&status), described));
+        assert_eq!((stored.matches("@db/otel").count(), stored.contains("hunter2")), (6, false), "{stored}");
     }
 
     /// Returns a report in which every field is oversized.

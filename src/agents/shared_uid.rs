@@ -8,7 +8,6 @@ use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_time::BootTime;
-use ampora_view::redact;
 
 use super::agent::ConnectionState;
 use super::convert;
@@ -51,7 +50,7 @@ pub fn log_uid_replaced(
     };
     tracing::warn!(
         agent.id = %uid,
-        agent.name = &*redact::shared(&convert::description(uid, description).name),
+        agent.name = &*convert::description(uid, description).name,
         client = source.client.map(tracing::field::display),
         shared.id = %shared_uid,
         "an agent used the uid of another one and now has its own: remove the stored uid from their image"
@@ -62,14 +61,14 @@ pub fn log_uid_replaced(
 pub fn log_indistinguishable_agents(server: &AgentServer, uid: InstanceUid) {
     tracing::warn!(
         agent.id = %uid,
-        agent.name = &*redacted_name(server, uid),
+        agent.name = &*agent_name(server, uid),
         "several processes with equal descriptions seem to poll with one uid, so changes may not reach all of them: \
          give each its own instance uid or host.name"
     );
 }
 
-fn redacted_name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
+fn agent_name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
     let view = server.consensus.view();
     let record = view.fleet.agent(uid);
-    record.map(|record| redact::shared(&record.description.name)).unwrap_or_default()
+    record.map(|record| record.description.name.clone()).unwrap_or_default()
 }

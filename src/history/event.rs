@@ -196,7 +196,7 @@ struct DescriptionJson<'a> {
     agent_type: &'a str,
     agent_version: &'a str,
     capabilities: Vec<Cow<'static, str>>,
-    labels: BTreeMap<&'a str, Arc<str>>,
+    labels: BTreeMap<Cow<'a, str>, Arc<str>>,
     labels_truncated: bool,
     name: &'a str,
 }
@@ -204,7 +204,9 @@ struct DescriptionJson<'a> {
 impl<'a> DescriptionJson<'a> {
     fn new(description: &'a Description, capabilities: u64) -> Self {
         // Labels are redacted too, because history is kept for a long time.
-        let labels = description.intact_labels().map(|label| (&*label.key, redact::labelled(&label.key, &label.value)));
+        let labels = description
+            .intact_labels()
+            .map(|label| (redact::text(&label.key), redact::labelled(&label.key, &label.value)));
         Self {
             agent_type: &description.agent_type,
             agent_version: &description.agent_version,
@@ -227,13 +229,13 @@ struct EffectiveConfigJson<'a> {
 
 #[derive(Serialize)]
 struct FileNameJson<'a> {
-    content_type: &'a str,
+    content_type: Cow<'a, str>,
     name: Cow<'a, str>,
 }
 
 impl<'a> FileNameJson<'a> {
     fn new((name, file): &'a NamedFile) -> Self {
-        Self { content_type: &file.content_type, name: redact::text(name) }
+        Self { content_type: redact::text(&file.content_type), name: redact::text(name) }
     }
 }
 
@@ -247,7 +249,7 @@ struct DocumentJson<'a> {
 #[derive(Serialize)]
 struct FileJson<'a> {
     body: String,
-    content_type: &'a str,
+    content_type: Cow<'a, str>,
     name: Cow<'a, str>,
 }
 
@@ -255,7 +257,7 @@ struct FileJson<'a> {
 fn build_document(hash: BodyHash, files: &[NamedFile]) -> Option<Document> {
     let files = files.iter().map(|(name, file)| FileJson {
         body: redact::body(&file.body),
-        content_type: &file.content_type,
+        content_type: redact::text(&file.content_type),
         name: redact::text(name),
     });
     let document = DocumentJson { files: files.collect(), hash: hash.to_string(), redacted: true };

@@ -1,32 +1,40 @@
 //! Warns before an unnamed file is assigned to agents that use named files. Some agents ignore the
 //! unnamed file but still report the configuration as applied.
 
-use std::time::Duration;
-
 use ampora_changes::scan::STRIDE;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, VersionRef};
 use ampora_view::redact;
 
+use super::warnings::{READ_TIMEOUT, SAMPLE_SIZE};
 use crate::Api;
 use crate::http::backend::ReportedBodyRef;
 
-/// Maximum number of distinct effective configurations to read.
-const SAMPLE_SIZE: usize = 4;
-/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum length of a reported file name that a warning repeats.
+const NAME_BYTES_MAX: usize = 64;
 
 /// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let version = target_with_unnamed_file(fleet, group)?;
-    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group)).await;
+    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group, version)).await;
     let name = lookup.ok().flatten()?;
     let (configuration, number) = (&version.configuration, version.version);
+    let name = if is_suggestible(&name) { &name } else { "NAME" };
     Some(format!(
-        "agents of this group use named files, such as {name:?}, and may ignore the file without a \
-         name in {configuration}@{number}: name it with `ampora configs put {configuration} FILE \
-         --as {name}`"
+        "agents of this group use named files, and may ignore the file without a name in {configuration}@{number}: \
+         name it with `ampora configs put {configuration} FILE --as {name}`"
     ))
+}
+
+/// Returns whether a name that an agent reported may appear in a command.
+///
+/// The name must mean nothing to a shell. It must also be that of a configuration file: SDKs report under names such
+/// as `environment`, which they do not accept in an offer.
+fn is_suggestible(name: &str) -> bool {
+    name.len() <= NAME_BYTES_MAX
+        && !name.starts_with('-')
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte))
+        && name.rsplit_once('.').is_some_and(|(_, extension)| matches!(extension, "yaml" | "yml" | "json"))
 }
 
 /// Returns the group's target version if it contains an unnamed file.
@@ -40,7 +48,7 @@ fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a V
 }
 
 /// Looks among a few members for an effective configuration with only named files, and returns its first file name.
-async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &VersionRef) -> Option<String> {
     let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
     let mut read_hashes = Vec::new();
     for record in step.agents {
@@ -48,7 +56,7 @@ async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<S
             continue;
         };
         let desired = fleet.desired(record);
-        if desired.group.is_none_or(|actual| actual.name != group.name) {
+        if desired.group.is_none_or(|actual| actual.name != group.name) || !record.can_run(version) {
             continue;
         }
         if read_hashes.len() == SAMPLE_SIZE {

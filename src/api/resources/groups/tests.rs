@@ -209,16 +209,20 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let warnings = async |body: &Value| put_group(&app, "prod", body.clone()).await.json()["warnings"].clone();
     assert_eq!(warnings(&body).await, json!([]), "the agent has reported no files");
-    for (files, count) in [
-        (&[("", "a: 1\n")][..], 0),
-        (&[("https://ada:hunter2@host/a.yaml", "a: 1\n")][..], 1),
-        (&[("collector.yaml", "a: 1\n")][..], 1),
+    for (reported, suggested) in [
+        ("", None),
+        ("https://ada:hunter2@host/a.yaml", Some("NAME`")),
+        ("a; touch pasted.yaml", Some("NAME`")),
+        ("--force.yaml", Some("NAME`")),
+        ("environment", Some("NAME`")),
+        ("collector.yaml", Some("collector.yaml`")),
     ] {
-        let effective = Some(app.store_files(files));
+        let effective = Some(app.store_files(&[(reported, "a: 1\n")]));
         app.report(uid, AgentUpdate { effective, ..AgentUpdate::default() });
         let actual = warnings(&body).await;
         assert!(!actual.to_string().contains("hunter2"), "{actual}");
-        assert_eq!(actual.as_array().map(Vec::len), Some(count), "{actual}");
+        assert_eq!(actual.as_array().map(Vec::len), Some(suggested.iter().count()), "{actual}");
+        assert_eq!(actual[0].as_str().and_then(|text| text.split("--as ").nth(1)), suggested);
         let preview = app.get("/groups/prod/preview?configuration=edge").await.ok(200);
         assert_eq!(preview["warnings"], actual);
     }
