@@ -14,7 +14,7 @@ FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. Other tests keep a core busy.
 INTEROP := interop:: --test-threads 6
 # System tests that `nightly` runs and `test` leaves out. docs/testing.md lists the bugs that only these tests catch.
-NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: \
+NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
 	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
 	a_supervisor_connects_by_https history::outages::frozen history::outages::locked
 

@@ -21,6 +21,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: make nightly
         env:
           # Incremental builds and debug information would not fit into the cache.

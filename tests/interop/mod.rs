@@ -10,6 +10,7 @@
 
 mod adoption;
 mod all_at_once;
+mod bridge;
 mod clients;
 mod collector_files;
 mod configurations;

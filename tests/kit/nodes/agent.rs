@@ -47,6 +47,8 @@ pub struct Agent {
     pub labels: Vec<(String, String)>,
     /// The capabilities. The agent leaves out of its full state what they do not include.
     pub capabilities: u64,
+    /// The text of its effective configuration. Without one, it reports the hash of the configuration that it runs.
+    pub effective: Option<String>,
     /// Every offer that it received.
     pub offers: Vec<AgentRemoteConfig>,
     /// How often it was asked for its full state.
@@ -73,6 +75,7 @@ impl Agent {
             label: label.to_owned(),
             labels: Vec::new(),
             capabilities: reports | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND,
+            effective: None,
             offers: Vec::new(),
             full_states: 0,
             renamed: 0,
@@ -127,7 +130,7 @@ impl Agent {
         AgentToServer {
             agent_description: Some(self.description()),
             health: has(REPORTS_HEALTH).then(|| health(None)),
-            effective_config: has(REPORTS_EFFECTIVE_CONFIG).then(|| effective_config(&self.running_hash)),
+            effective_config: has(REPORTS_EFFECTIVE_CONFIG).then(|| self.effective_config()),
             remote_config_status: has(REPORTS_REMOTE_CONFIG).then(|| self.config_status()),
             ..AgentToServer::default()
         }
@@ -139,6 +142,15 @@ impl Agent {
             identifying_attributes: vec![attribute("service.name", "collector")],
             non_identifying_attributes: labels.chain([attribute("conf", &self.label)]).collect(),
         }
+    }
+
+    fn effective_config(&self) -> EffectiveConfig {
+        let file = AgentConfigFile {
+            body: self.effective.clone().unwrap_or_else(|| hex::encode(&self.running_hash)).into(),
+            content_type: "text/plain".to_owned(),
+            ..AgentConfigFile::default()
+        };
+        EffectiveConfig { config_map: Some(AgentConfigMap { config_map: [(String::new(), file)].into() }) }
     }
 
     fn config_status(&self) -> RemoteConfigStatus {
@@ -314,14 +326,4 @@ fn attribute(key: &str, value: &str) -> KeyValue {
 
 fn health(error: Option<&str>) -> ComponentHealth {
     ComponentHealth { healthy: error.is_none(), last_error: error.unwrap_or_default().to_owned(), ..Default::default() }
-}
-
-/// Returns the effective configuration. For simplicity, its text is the hash of the offer.
-fn effective_config(running_hash: &Bytes) -> EffectiveConfig {
-    let file = AgentConfigFile {
-        body: hex::encode(running_hash).into_bytes().into(),
-        content_type: "text/plain".to_owned(),
-        ..AgentConfigFile::default()
-    };
-    EffectiveConfig { config_map: Some(AgentConfigMap { config_map: [(String::new(), file)].into() }) }
 }

@@ -1,0 +1,83 @@
+//! Tests what becomes of the reports of agents: their kind, their errors and their effective configurations.
+
+use ampora_proto::wire::{AgentToServer, RemoteConfigStatus, RemoteConfigStatuses};
+use ampora_rest::agents::{AgentListQuery, ConfigCondition};
+use ampora_rest::groups::{Pace, PutGroup};
+use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_test_kit::{Agent, Node, eventually, requests};
+
+use crate::AMPORA;
+
+const CONFIG: &str = "\
+receivers: {otlp: {protocols: {http: {endpoint: 'localhost:${env:PORT}'}}}}
+exporters: {debug: }
+service: {pipelines: {traces: {receivers: [otlp], exporters: [debug]}}}
+";
+
+fn wait_for(node: &Node, agent: &Agent, why: ConfigCondition) {
+    node.until_agent(agent.uid, why.as_str(), |agent| agent.config.why == why.into());
+}
+
+/// Assigns [`CONFIG`] to all agents by slow start.
+fn start_slowly(node: &Node) {
+    node.create_version("edge", CONFIG);
+    let group = PutGroup { pace: Some(Pace::SlowStart), ..requests::assigning_at_once("edge", "*") };
+    node.call(&requests::put_group("edge", &group));
+}
+
+#[test]
+fn a_bridge_is_offered_nothing_and_does_not_hold_up_a_rollout_to_collectors() {
+    let node = AMPORA.start(&["rollout.confirm_timeout_seconds=600"]);
+    let mut collector = Agent::connected("edge", node.opamp_addr);
+    let mut bridge = Agent::new("edge");
+    bridge.labels.push(("opentelemetry.io/opamp.bridge.mode".to_owned(), "operator".to_owned()));
+    bridge.connect(node.opamp_addr);
+    bridge.hello();
+    wait_for(&node, &bridge, ConfigCondition::Unmanaged);
+    start_slowly(&node);
+    collector.wait_for_offers(1);
+    collector.apply();
+    node.until_group("edge", "the version has settled", |group| group.settled.is_some());
+    wait_for(&node, &bridge, ConfigCondition::WrongKind);
+    bridge.hello();
+    bridge.listen();
+    assert_eq!(bridge.offers, []);
+}
+
+#[test]
+fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
+    let node = AMPORA.start(&[]);
+    node.assign("edge", CONFIG);
+    let mut agent = Agent::connected("edge", node.opamp_addr);
+    agent.wait_for_offers(1);
+    for (effective, why, drifted) in [
+        (CONFIG.replace("${env:PORT}", "4318"), ConfigCondition::Current, 0),
+        (CONFIG.replace("debug", "nop"), ConfigCondition::Diverged, 1),
+    ] {
+        agent.effective = Some(effective);
+        agent.apply();
+        wait_for(&node, &agent, why);
+        let query = AgentListQuery { filter: Some("config=drifted".to_owned()), ..AgentListQuery::default() };
+        node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == drifted);
+    }
+    let summary =
+        node.call_until(&SHOW_SUMMARY.call(), "the count", |summary| summary.config.get("diverged") == Some(&1));
+    assert_eq!(summary.attention[0].code, ConcernCode::Diverged);
+}
+
+#[test]
+fn a_password_in_the_texts_of_an_agent_does_not_reach_the_audit() {
+    const ERROR: &str = "cannot connect to postgres://otel:hunter2@db/otel";
+    let node = AMPORA.start(&["rollout.quarantine_failures=1"]);
+    let mut agent = Agent::connected("edge", node.opamp_addr);
+    start_slowly(&node);
+    agent.wait_for_offers(1);
+    let status = RemoteConfigStatus {
+        last_remote_config_hash: agent.offers[0].config_hash.clone(),
+        status: RemoteConfigStatuses::Failed.into(),
+        error_message: ERROR.to_owned(),
+    };
+    agent.exchange(AgentToServer { remote_config_status: Some(status), ..AgentToServer::default() });
+    let audit = format!("{:?}", eventually("the quarantine", || node.audit_of("group.quarantine").pop()));
+    assert!(audit.contains("cannot connect") && !audit.contains("hunter2"), "{audit}");
+}
