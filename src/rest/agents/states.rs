@@ -32,7 +32,7 @@ closed_enum! {
         Failed = "failed",
         /// The next version of the group failed on too many agents.
         Quarantined = "quarantined",
-        /// The agent has confirmed the desired version, but its effective configuration lacks pipelines of that version.
+        /// The agent has confirmed the desired version, but its effective configuration lacks some of its pipelines.
         Diverged = "diverged",
         /// The agent has not confirmed the desired version yet.
         Applying = "applying",
