@@ -201,13 +201,3 @@ pub async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&Ag
         }
     }
 }
-
-/// Visits the members of a group that a rollout can reach: those that accept remote configuration.
-pub(crate) async fn visit_recipients(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
-    visit_members(fleet, group, |agent| {
-        if accepts_config(agent) {
-            visit(agent);
-        }
-    })
-    .await;
-}

@@ -12,7 +12,7 @@ use ampora_raft::proposal::{Proposal, PutGroup, StartRollout};
 use ampora_raft::records::StagedPlan;
 use ampora_view::confirmed::takes_part;
 
-use crate::members::visit_recipients;
+use crate::members::visit_members;
 use crate::render::{GroupChange, PreparedChange};
 use crate::{Bodies, ChangeError};
 
@@ -49,7 +49,7 @@ async fn check_stages_have_members(fleet: &Fleet, start: &StartRollout, plan: &S
     }
     // This node may not have received the version yet.
     let version = fleet.version_to_assign(&start.group_change()).ok().flatten();
-    visit_recipients(fleet, group, |agent| {
+    visit_members(fleet, group, |agent| {
         if version.as_ref().is_none_or(|version| takes_part(agent, version)) {
             unmatched.retain(|(_, selector)| !selector.matches(agent));
         }

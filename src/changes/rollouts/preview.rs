@@ -13,7 +13,7 @@ use ampora_view::confirmed::takes_part;
 use ampora_view::redact;
 
 use crate::groups::group_version;
-use crate::members::visit_recipients;
+use crate::members::visit_members;
 
 /// The maximum number of uids that a preview lists per stage.
 const UIDS_MAX: usize = 1_000;
@@ -25,7 +25,7 @@ const EXAMPLES_MAX: usize = 10;
 pub async fn of(fleet: &Fleet, record: &RolloutRecord, would_change: WouldChange) -> RolloutPreview {
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
     let mut coverage = Coverage::default();
-    visit_recipients(fleet, &record.group, |agent| {
+    visit_members(fleet, &record.group, |agent| {
         if takes_part(agent, &record.to) {
             coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
         }

@@ -17,7 +17,8 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
-    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals, synopsis,
+    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals,
+    synopsis,
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
