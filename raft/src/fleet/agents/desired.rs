@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::fleet::Fleet;
 use crate::ids::{BodyHash, ConfigHash, InstanceUid};
 use crate::mutants::{self, Mutant};
-use crate::records::{AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
+use crate::records::{AgentKind, AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
 
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
 const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
@@ -107,7 +107,11 @@ impl Fleet {
                 !self.are_offers_stopped(&group.name) && is_covered()
             }
         });
-        next_if_reached.or_else(|| assignment.settled.as_ref().filter(|settled| agent.can_run(settled)))
+        next_if_reached.or_else(|| {
+            // The settled version would delete the collectors that the next one has added.
+            let may_run_next = next.is_some() && is_restarted_bridge(agent) && !self.is_next_quarantined(group);
+            assignment.settled.as_ref().filter(|settled| !may_run_next && agent.can_run(settled))
+        })
     }
 
     /// Returns `true` if agents that were sent the next version keep it, even if the rollout does not cover them.
@@ -122,6 +126,14 @@ impl Fleet {
         !is_quarantined
             && self.open_rollout(&group.name).is_some_and(|open| open.inherits_offers || !open.stages.is_empty())
     }
+}
+
+/// Returns `true` for a bridge that has collectors of an unknown version. A bridge has a new UID at each start.
+fn is_restarted_bridge(agent: &AgentRecord) -> bool {
+    agent.config.reported_hash.is_none()
+        && agent.config.sent_hash.is_none()
+        && agent.effective.is_some_and(|body| !EMPTY_CONFIG_HASHES.contains(&body))
+        && agent.description.kind() == AgentKind::Bridge
 }
 
 impl RolloutRecord {

@@ -76,6 +76,27 @@ async fn a_stage_needs_a_member_that_can_run_the_version() {
 }
 
 #[tokio::test]
+async fn a_bridge_that_restarts_during_a_rollout_is_not_set_back() {
+    let (app, _) = mixed_fleet().await;
+    let desired = async |uid| app.get(&format!("/agents/{uid}")).await.ok(200)["config"]["desired"]["version"].clone();
+    let mode = ("opentelemetry.io/opamp.bridge.mode", "operator");
+    app.add_agent(4, &[mode, ("ring", "canary")]);
+    put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(201);
+    let files = json!([{"name": "prod/kept", "body": MANAGED}, {"name": "prod/new", "body": MANAGED}]);
+    app.write(Method::POST, "/configurations/k8s/versions").json(&json!({"files": files})).send().await.ok(201);
+    let stages = json!([{"selector": "ring=canary"}, {"percent": 100}]);
+    let body = json!({"group": "g", "configuration": {"name": "k8s", "version": 2}, "stages": stages});
+    app.write(Method::POST, "/rollouts").json(&body).send().await.ok(201);
+
+    let restarted = app.add_agent(5, &[mode]);
+    let effective = app.store_files(&[("prod/kept", MANAGED), ("prod/new", MANAGED)]);
+    app.report(restarted, AgentUpdate { effective: Some(effective), ..AgentUpdate::default() });
+    assert_eq!(desired(restarted).await, json!(null));
+    app.write(Method::POST, "/groups/g/revert").send().await.ok(200);
+    assert_eq!(desired(restarted).await, 1);
+}
+
+#[tokio::test]
 async fn a_preview_names_the_collectors_that_a_bridge_would_delete() {
     let (app, [_, bridge, _]) = mixed_fleet().await;
     let reported = MANAGED.replace("managed", "reporting");
