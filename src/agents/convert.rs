@@ -232,9 +232,9 @@ fn redacted_excerpt(text: &str, bytes_max: usize) -> Arc<str> {
     excerpt(&redact::text(&excerpt(text, REDACTION_INPUT_BYTES_MAX)), bytes_max).into()
 }
 
-/// Redacts a name, and keeps its beginning.
+/// Redacts a name, and keeps its beginning. Selectors compare names, so only a likely secret is removed.
 fn redacted_prefix(text: &str, bytes_max: usize) -> Arc<str> {
-    let text = redact::text(&text[..text.floor_char_boundary(REDACTION_INPUT_BYTES_MAX)]);
+    let text = redact::text_at(&text[..text.floor_char_boundary(REDACTION_INPUT_BYTES_MAX)], redact::Certainty::Likely);
     text[..text.floor_char_boundary(bytes_max)].into()
 }
 

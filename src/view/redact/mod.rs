@@ -141,6 +141,12 @@ pub fn copied_placeholder_line(text: &str, original: &[u8]) -> Option<usize> {
 /// Redacts a short text, such as an error message.
 #[must_use]
 pub fn text(text: &str) -> Cow<'_, str> {
+    text_at(text, Certainty::Possible)
+}
+
+/// Redacts the secrets in a short text that reach `threshold`.
+#[must_use]
+pub fn text_at(text: &str, threshold: Certainty) -> Cow<'_, str> {
     // Fast path for names and versions, which are most inputs and match no pattern.
     let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
     if text.len() < 12 && text.bytes().all(is_bare) {
@@ -150,7 +156,7 @@ pub fn text(text: &str) -> Cow<'_, str> {
     patterns::find_by_shape(text, 0..text.len(), &mut candidates);
     patterns::find_in_pairs(text, 0..text.len(), &mut candidates);
     let edits = candidates.into_iter().map(|candidate| Edit::part(text, candidate)).collect();
-    edit::apply(text, edit::select(text, edits, Certainty::Possible), |_, _| REPLACEMENT)
+    edit::apply(text, edit::select(text, edits, threshold), |_, _| REPLACEMENT)
 }
 
 /// Redacts a shared string, reusing it if nothing changes.
