@@ -35,7 +35,11 @@ pub fn of_version(files: &Files) -> Synopsis {
         return Synopsis::default();
     };
     let mut pipelines = PipelineSet::default();
-    if let Some(written) = root.at(&PIPELINES_PATH) {
+    // Once it is resolved, a name with a reference may override a pipeline of another file.
+    let has_plain_names = |written: &&YamlNode| {
+        written.entries().iter().all(|(name, _)| name.text().is_some_and(|name| !name.contains('$')))
+    };
+    if let Some(written) = root.at(&PIPELINES_PATH).filter(|written| sources.len() == 1 || has_plain_names(written)) {
         add_literals(written, &mut pipelines);
     }
     Synopsis { kind: ConfigKind::Collector, pipelines }
@@ -166,6 +170,12 @@ service:
         ] {
             assert_eq!(of_version(&files(named)).kind, expected, "{named:?}");
         }
+    }
+
+    #[test]
+    fn a_pipeline_that_another_file_may_override_is_not_required() {
+        let version = of_version(&files(&[("a.yaml", COLLECTOR), ("b.yaml", "exporters: {debug: }")]));
+        assert_eq!(version.pipelines, PipelineSet::default());
     }
 
     #[test]
