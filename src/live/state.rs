@@ -79,10 +79,10 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, 
         (None, None) => ConfigCondition::Unmanaged,
         _ if !accepts_config(record) => ConfigCondition::NoCapability,
         (None, Some(withheld)) => withheld,
-        (Some(version), withheld) if is_confirmed(record, version.hash) => match evidence(record, version) {
-            ConfigCondition::Diverged => ConfigCondition::Diverged,
-            condition => withheld.unwrap_or(condition),
-        },
+        (Some(version), withheld) if is_confirmed(record, version.hash) => {
+            let condition = evidence(record, version);
+            withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
+        }
         (Some(version), _) if record.config.failed_hash == Some(version.hash) => ConfigCondition::Failed,
         (Some(_), _) if state == AgentState::Connected => ConfigCondition::Applying,
         (Some(_), _) => ConfigCondition::Offline,
