@@ -67,6 +67,7 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     cluster[1].call_until(&history_of_kinds(&uid, "disconnected"), "the disconnect is recorded", |page| {
         page.items.len() == 1
     });
+    cluster[1].put_group("audited");
     let audit = cluster[1].audit_seq();
     let local_events = cluster[1].read(&history(&uid).limit(1000)).items;
     cluster.stop(1);

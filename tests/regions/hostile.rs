@@ -124,6 +124,7 @@ fn check_invalid_responses_are_omitted(us: &Cluster) {
         });
     }
     let valid = us[1].until("/groups?region=eu&text=valid", "a complete list", |list| list["incomplete"][0].is_null());
-    assert_eq!(valid["items"], json!([{"name": "g", "new": "field", "region": "eu"}]));
+    let [group] = &valid["items"].as_array().unwrap()[..] else { panic!("{valid}") };
+    assert_eq!([&group["name"], &group["new"], &group["region"]], ["sample", "field", "eu"]);
     assert!(us[1].metric("ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}") >= 5.0);
 }

@@ -7,7 +7,6 @@ use std::fmt;
 use std::ops::Index;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use reqwest::header::HeaderMap;
@@ -15,7 +14,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::{Outcome, TIMEOUT, eventually, within};
+use crate::{Outcome, TIMEOUT, within};
 
 /// How long an unused connection is kept. A node closes it after ten seconds.
 const POOL_IDLE: Duration = Duration::from_secs(5);
@@ -198,18 +197,6 @@ impl Api {
         send(self.request(method, path, body).header("idempotency-key", key))
     }
 
-    /// Sends a change, and repeats it with the same idempotency key while its outcome is unknown, because a busy
-    /// machine may be electing a leader.
-    #[track_caller]
-    pub fn change(&self, method: Method, path: &str, body: &Value) -> Response {
-        static CHANGES: AtomicU64 = AtomicU64::new(0);
-        let key = format!("change-{}", CHANGES.fetch_add(1, Ordering::Relaxed));
-        eventually(path, || {
-            let response = self.keyed(method.clone(), path, body, &key);
-            if matches!(response.status, 0 | 503 | 504) { Err(response.to_string()) } else { Ok(response) }
-        })
-    }
-
     /// Reads a resource until it exists and meets a condition, and returns it.
     #[track_caller]
     pub fn until<O: Outcome>(&self, path: &str, what: &str, check: impl FnMut(&Value) -> O) -> Value {
@@ -230,16 +217,6 @@ impl Api {
             let is_met = response.status == 200 && check(&response.body).into_result().is_ok();
             if is_met { Ok(response.body) } else { Err(response.to_string()) }
         })
-    }
-
-    /// Reads all pages of a list. `path` must have a query.
-    #[track_caller]
-    pub fn pages(&self, path: &str) -> Vec<Value> {
-        let mut pages = vec![self.get(path)];
-        while let Some(token) = pages[pages.len() - 1]["continue"].as_str() {
-            pages.push(self.get(&format!("{path}&continue={token}")));
-        }
-        pages
     }
 
     /// Returns the text of `/metrics`.

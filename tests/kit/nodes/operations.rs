@@ -74,11 +74,6 @@ impl Api {
         hash
     }
 
-    /// Tells an agent to restart. Returns the path of the dispatch.
-    pub fn restart_agent(&self, uid: impl ToString) -> String {
-        format!("/dispatches/{}", self.restart(uid))
-    }
-
     /// Tells an agent to restart. Returns the ID of the dispatch.
     pub fn restart(&self, uid: impl ToString) -> String {
         self.call(&requests::restart(requests::one_agent(uid))).summary.id
