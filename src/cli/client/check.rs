@@ -12,6 +12,7 @@ use ampora_rest::checks::{
 use ampora_rest::client::Reply;
 use ampora_rest::configurations::NewFile;
 use ampora_time::WallTime;
+use ampora_view::redact::{self, Certainty};
 use bytes::Bytes;
 use clap::Args;
 
@@ -47,6 +48,20 @@ struct InputFile {
     /// The name by which errors and warnings refer to the file. Empty if only one file is checked.
     name: String,
     text: String,
+}
+
+impl InputFile {
+    /// Returns the file with stars for its secrets, because the output often ends up in the log of a CI job. Lines and
+    /// columns stay the same.
+    fn masked(&self) -> Self {
+        let mut secrets = redact::secrets(&self.text, Certainty::Possible).into_iter().peekable();
+        let letters = self.text.char_indices().map(|(at, letter)| {
+            while secrets.next_if(|secret| secret.end <= at).is_some() {}
+            let is_secret = secrets.peek().is_some_and(|secret| secret.contains(&at));
+            if is_secret && !letter.is_whitespace() { '*' } else { letter }
+        });
+        Self { path: self.path.clone(), name: self.name.clone(), text: letters.collect() }
+    }
 }
 
 /// Checks the files and prints the findings.
@@ -140,8 +155,8 @@ fn print_report(report: &Reply<CheckedConfiguration>, files: &[InputFile], outpu
 }
 
 fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
-    let findings = report.findings.iter();
-    let mut text: String = findings.map(|finding| finding_text(finding, files)).collect();
+    let files: Vec<_> = files.iter().map(InputFile::masked).collect();
+    let mut text: String = report.findings.iter().map(|finding| finding_text(finding, &files)).collect();
     for missing in &report.missing_components {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
@@ -249,6 +264,12 @@ not checked: local files that a supervisor adds
         );
         let mended = output_for(&source.replace(", dbug", ""));
         assert!(mended.contains("debug\n\nno problems found\nnot checked: the settings of components"), "{mended}");
+    }
+
+    #[test]
+    fn a_quoted_line_shows_no_secret() {
+        let output = output_for("exporters:\n  otlp:\n    password: hunter2x9\n");
+        assert!(output.contains("3 |     password: *********\n") && !output.contains("hunter2"), "{output}");
     }
 
     #[test]
