@@ -68,7 +68,7 @@ fn parse_label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Runs simulated agents for the requested time, or until Ctrl-C.
+/// Runs simulated agents for the requested time, or until Ctrl-C. Fails if none could connect.
 pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let duration = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
@@ -88,7 +88,15 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     })?;
     let text =
         serde_json::to_string_pretty(&summary).map_err(|error| CliError::Output(std::io::Error::other(error)))?;
-    print(&format!("{text}\n"))
+    print(&format!("{text}\n"))?;
+    let reason = match summary {
+        SimulationSummary { connects: 0, connects_refused: 1.., .. } => {
+            "the node refused every agent; simulated agents have no token, and need `opamp.auth: open`"
+        }
+        SimulationSummary { connects: 0, connects_failed: 1.., .. } => "no agent reached a node; check --opamp-url",
+        _ => return Ok(()),
+    };
+    Err(CliError::Failed(reason.to_owned()))
 }
 
 fn build_plan(args: SimulateAgents) -> SimulationPlan {
