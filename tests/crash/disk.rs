@@ -7,38 +7,60 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
-use std::time::Duration;
 
 use ampora_rest::client::{CallError, Reply};
 use ampora_rest::configurations::{CreatedVersion, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION};
 use ampora_rest::probes::{HealthStatus, SubsystemReport};
 use ampora_rest::problem::Code;
 use ampora_test_kit::{Node, Program, TIMEOUT, refusal, within};
+use rustix::io::Errno;
 
 use super::load::{assert_no_blobs, is_unanswered, upload};
 use super::mount::Mount;
+use crate::AMPORA;
 
 /// Size of the file system. The server rejects changes when less than a tenth of it (the watermark) is free.
 const DISK_BYTES: u64 = 96 * 1024 * 1024;
+const PAGE_BYTES: u64 = 4096;
 
 /// A small tmpfs for the data directory of a node.
 pub(crate) struct Disk {
     mount: Mount,
     home: tempfile::TempDir,
+    mount_point: PathBuf,
 }
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let mount =
-            Mount::new(&["-t", "tmpfs", "-o", &format!("size={DISK_BYTES}"), "tmpfs"], &home.path().join("data"));
-        Self { mount, home }
+        Self::mounted_at(tempfile::tempdir().unwrap(), "data")
     }
 
-    /// Returns the path of the data directory from the point of view of this process.
+    /// Returns a disk that holds only the store. The node watches the free space of its data directory, so it does not
+    /// see this disk fill up, and a write is certain to fail.
+    fn for_the_store_alone() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        // A new data directory must be empty, so the store moves after the first start.
+        AMPORA.start_in(home.path(), &[]).kill();
+        let first_store = home.path().join("first-store");
+        fs::rename(home.path().join("data/store"), &first_store).unwrap();
+        let disk = Self::mounted_at(home, "data/store");
+        assert!(
+            Command::new("cp").arg("-aT").arg(first_store).arg(disk.path_from_outside()).status().unwrap().success()
+        );
+        disk
+    }
+
+    fn mounted_at(home: tempfile::TempDir, folder: &str) -> Self {
+        let mount_point = home.path().join(folder);
+        let mount = Mount::new(&["-t", "tmpfs", "-o", &format!("size={DISK_BYTES}"), "tmpfs"], &mount_point);
+        Self { mount, home, mount_point }
+    }
+
+    /// Returns the path of the disk from the point of view of this process.
     pub(crate) fn path_from_outside(&self) -> PathBuf {
-        self.mount.path_from_outside(&self.home.path().join("data"))
+        self.mount.path_from_outside(&self.mount_point)
     }
 
     fn launch<T>(&self, start: fn(&Program, &Path, &[&str]) -> T) -> T {
@@ -54,18 +76,19 @@ impl Disk {
         self.path_from_outside().join("filler")
     }
 
-    /// Fills the disk in one step, so that only `remaining` bytes stay free.
+    /// Fills the disk, so that at most `remaining` bytes stay free.
     pub(crate) fn fill(&self, remaining: u64) {
         let file = fs::File::options().create(true).append(true).open(self.filler());
         let file = file.unwrap();
-        // other processes may write concurrently, so the free space may end up below `remaining`
-        while self.free_bytes() > remaining {
-            let size = file.metadata().expect("the file can be queried").len();
-            let flags = rustix::fs::FallocateFlags::empty();
-            let additional = self.free_bytes().saturating_sub(remaining) / 4096 * 4096;
-            if additional == 0 || rustix::fs::fallocate(&file, flags, size, additional).is_err() {
+        // The node may write meanwhile, and a step that no longer fits allocates nothing. Steps are therefore small.
+        for _ in 0..DISK_BYTES / PAGE_BYTES {
+            let step = self.free_bytes().saturating_sub(remaining).min(256 * PAGE_BYTES) / PAGE_BYTES * PAGE_BYTES;
+            if step == 0 {
                 return;
             }
+            let size = file.metadata().unwrap().len();
+            let result = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), size, step);
+            assert!(matches!(result, Ok(()) | Err(Errno::NOSPC | Errno::INTR)), "{result:?}");
         }
     }
 
@@ -124,12 +147,6 @@ fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
 /// Size of each configuration that is written under load.
 const CONFIG_BYTES: usize = 300_000;
 
-/// How long the test waits for the node to exit. It normally exits much sooner.
-const EXIT_WITHIN: Duration = Duration::from_secs(5);
-
-/// Number of attempts, because sometimes no write is in progress when the disk becomes full.
-const ATTEMPTS: usize = 20;
-
 /// Writes until the node ends. Returns the acknowledged writes.
 fn write_configs(node: &Node, first: usize) -> Vec<usize> {
     let mut acknowledged = Vec::new();
@@ -143,42 +160,23 @@ fn write_configs(node: &Node, first: usize) -> Vec<usize> {
     acknowledged
 }
 
-/// The disk is filled abruptly, so that writes in progress fail.
 #[test]
 fn a_failed_write_ends_the_process_and_loses_nothing() {
-    for _ in 0..ATTEMPTS {
-        // use a new disk each time, because the load fills it
-        if exits_on_full_disk(Disk::new()) {
-            return;
-        }
-    }
-    panic!("no write failed on a full disk");
-}
-
-/// Fills the disk under load, and checks that the process exits and loses no acknowledged write.
-///
-/// Returns false if the process survived because it was already rejecting writes.
-fn exits_on_full_disk(disk: Disk) -> bool {
+    let disk = Disk::for_the_store_alone();
     let node = disk.launch(Program::start_in);
     let (status, acknowledged) = thread::scope(|scope| {
         let node = &node;
         let clients: Vec<_> = (0..4).map(|first| scope.spawn(move || write_configs(node, first))).collect();
         let stored = within(TIMEOUT).try_until("some writes are stored", || {
-            node.try_call(&LIST_CONFIGURATIONS.call()).is_ok_and(|list| list.items.len() > 8)
+            node.try_call(&LIST_CONFIGURATIONS.call()).is_ok_and(|list| list.items.len() > 12)
         });
-        // stop just above the watermark, then fill the rest so quickly that the server is unlikely to reject writes in
-        // time
-        disk.fill(DISK_BYTES / 5);
         disk.fill(0);
-        let status = within(EXIT_WITHIN).try_until("the exit", || node.process.exit_status());
+        let status = within(TIMEOUT).try_until("the exit", || node.process.exit_status());
         // The clients end with the node, so nothing may panic before this line.
         node.kill();
         stored.unwrap();
-        (status, Vec::from_iter(clients.into_iter().flat_map(|client| client.join().unwrap())))
+        (status.unwrap(), Vec::from_iter(clients.into_iter().flat_map(|client| client.join().unwrap())))
     });
-    let Ok(status) = status else {
-        return false;
-    };
     assert!(!status.success(), "{status}");
     let log = node.log();
     let reason = log.lines().find(|line| line.starts_with("ampora: "));
@@ -190,6 +188,5 @@ fn exits_on_full_disk(disk: Disk) -> bool {
         assert!(has_config(&node, n, CONFIG_BYTES), "lost c{n}");
     }
     create_config(&node, 1_000_000, 100).unwrap();
-    assert_no_blobs(&disk.path_from_outside());
-    true
+    assert_no_blobs(&disk.mount.path_from_outside(&disk.home.path().join("data")));
 }

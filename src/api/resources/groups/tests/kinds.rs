@@ -81,11 +81,11 @@ async fn a_bridge_that_restarts_during_a_rollout_is_not_set_back() {
     let desired = async |uid| app.get(&format!("/agents/{uid}")).await.ok(200)["config"]["desired"]["version"].clone();
     let mode = ("opentelemetry.io/opamp.bridge.mode", "operator");
     app.add_agent(4, &[mode, ("ring", "canary")]);
-    put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(201);
+    let first = put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(201);
     let files = json!([{"name": "prod/kept", "body": MANAGED}, {"name": "prod/new", "body": MANAGED}]);
     app.write(Method::POST, "/configurations/k8s/versions").json(&json!({"files": files})).send().await.ok(201);
     let stages = json!([{"selector": "ring=canary"}, {"percent": 100}]);
-    let body = json!({"group": "g", "configuration": {"name": "k8s", "version": 2}, "stages": stages});
+    let body = json!({"group": "g", "configuration": {"name": "k8s"}, "stages": stages, "replaces": first["rollout"]});
     app.write(Method::POST, "/rollouts").json(&body).send().await.ok(201);
 
     let restarted = app.add_agent(5, &[mode]);
