@@ -122,7 +122,8 @@ impl Agent {
         let uid = eventually("the agent has printed its UID", || {
             let printed = self.process.log();
             let uid = printed.lines().find_map(|line| line.strip_prefix("uid "));
-            uid.map(|uid| uid.replace('-', "")).ok_or(printed)
+            // The agent may have written only a part of the line so far.
+            uid.map(|uid| uid.replace('-', "")).filter(|uid| uid.len() == 32).ok_or(printed)
         });
         let groups = [0..8, 8..12, 12..16, 16..20, 20..32];
         groups.map(|group| uid[group].to_owned()).join("-")
