@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::changes::ChangeQuery;
+use crate::changes::{ChangeQuery, Effect};
 use crate::checks::Finding;
 use crate::configurations::NewVersion;
 use crate::groups::PutGroup;
@@ -37,6 +37,12 @@ pub struct ApplyRequest {
     /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.
     #[schema(value_type = Option<Vec<String>>)]
     pub planned: Option<BTreeSet<String>>,
+    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now: Option<String>,
+    /// The ids of open rollouts that the change may end together with their plans, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 /// The changes that a request makes.
@@ -44,15 +50,27 @@ pub struct ApplyRequest {
 pub struct ApplyResult {
     /// The number of connected agents that get another configuration.
     pub affected: usize,
-    /// The changes, in the order in which they are made.
+    /// The changes. They take effect together.
     pub changes: Vec<PlannedChange>,
     /// The number of disconnected agents that get another configuration when they reconnect.
     pub disconnected: usize,
     pub dry_run: bool,
+    /// The effect of all changes together.
+    pub effect: Effect,
+    /// The groups that are left as they are, although they differ from the request.
+    pub skipped: Vec<SkippedGroup>,
     /// The number of listed configurations and groups that already match.
     pub unchanged: usize,
     /// Reasons why agents might not run the requested configurations.
     pub warnings: Vec<String>,
+}
+
+/// A group whose release was quarantined or reverted, or to which another cluster is rolling out.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SkippedGroup {
+    pub group: Arc<str>,
+    /// Why the group is skipped, and what ends that.
+    pub reason: String,
 }
 
 /// The change of one configuration or group.

@@ -1,22 +1,31 @@
 //! The types shared by all requests that can change the configuration of agents.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-/// Query parameters that preview or limit a change.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, IntoParams)]
+use crate::groups::GroupVersion;
+use crate::rollouts::{RolloutPlan, RolloutState};
+
+/// Query parameters that preview or limit a change. A request with a body may state the last three there instead.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeQuery {
-    /// Reports the affected agents without changing anything.
+    /// Reports the effect without changing anything. A viewer may make a dry run.
     pub dry_run: Option<bool>,
-    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    /// Fails the request with 409 `too_many_affected` if `changed` and `unmanaged` of its effect add up to more.
     pub max_affected: Option<usize>,
+    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    pub now: Option<String>,
+    /// The ids of open rollouts that the change may end together with their plans, separated by commas.
+    pub replaces: Option<String>,
 }
 
 impl ChangeQuery {
     /// Returns whether a dry run is requested.
-    pub fn is_dry_run(self) -> bool {
+    pub fn is_dry_run(&self) -> bool {
         self.dry_run == Some(true)
     }
 
@@ -25,6 +34,81 @@ impl ChangeQuery {
     pub fn with_max_affected(self, max_affected: Option<usize>) -> Self {
         Self { max_affected: self.max_affected.into_iter().chain(max_affected).min(), ..self }
     }
+}
+
+/// What a change does to the fleet. A dry run and the real request compute it in the same way.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Effect {
+    /// Connected agents that will get another configuration.
+    pub changed: usize,
+    /// Those of `changed` that get another configuration immediately, without waiting for a stage.
+    pub at_once: usize,
+    /// Agents that are not connected, and will get another configuration when they return.
+    pub offline: usize,
+    /// Connected agents that lose their assignment. They keep what they run.
+    pub unmanaged: usize,
+    /// The agents that change groups, connected or not, with the largest number first.
+    pub moved: Vec<MovedAgents>,
+    /// The rollouts that start.
+    pub starts: Vec<StartedRollout>,
+    /// The open rollouts that end or are rolled back.
+    pub ends: Vec<EndedRollout>,
+    pub destinations: Destinations,
+    /// The differences between the files that agents have and those that they get, redacted.
+    pub diffs: Vec<GroupDiff>,
+    /// The collectors that the bridge of the Kubernetes operator will delete, each as `NAMESPACE/NAME`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted_collectors: Vec<Arc<str>>,
+    /// Whatever else an operator should know, such as a check that could not be made. Each is one sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// Agents that move from one group to another. Null stands for no group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct MovedAgents {
+    pub from: Option<Arc<str>>,
+    pub to: Option<Arc<str>>,
+    pub agents: usize,
+}
+
+/// A rollout that a change starts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct StartedRollout {
+    pub group: Arc<str>,
+    pub plan: RolloutPlan,
+    pub to: GroupVersion,
+    /// The time at which its start time and change window first allow offers; null if they allow them now.
+    pub starts_at: Option<String>,
+    /// The id of the rollout whose plan it takes over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub plan_of: Option<String>,
+}
+
+/// An open rollout that a change ends or rolls back.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EndedRollout {
+    pub rollout: String,
+    pub started_by: Arc<str>,
+    pub group: Arc<str>,
+    /// Its state after the change.
+    pub state: RolloutState,
+}
+
+/// The places to which the changed agents start or stop sending data, each as `HOST:PORT`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Destinations {
+    pub added: Vec<String>,
+    pub removed: Vec<String>,
+}
+
+/// The difference between the files that agents of a group have and those that they get.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct GroupDiff {
+    pub group: Arc<str>,
+    /// A unified diff.
+    pub text: String,
 }
 
 /// The agents that a change would affect.

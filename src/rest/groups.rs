@@ -8,8 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use crate::changes::{ChangeQuery, WouldChange};
+use crate::changes::{ChangeQuery, Effect, WouldChange};
 use crate::regions::MissingRegion;
+use crate::rollout_plans::GroupPlan;
 
 endpoints! {
     /// List groups by name
@@ -25,11 +26,11 @@ endpoints! {
     /// Lift a group's quarantine
     LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) -> Group;
     /// Revert a group to its previous version
-    REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(ChangeQuery) -> Group;
+    REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(RevertQuery) -> Group;
 }
 
 named_enum! {
-    /// How a group rolls out a version that has no stages.
+    /// The plan of a group that has no `plan`.
     Pace {
         /// Ten agents first, doubling as they confirm.
         SlowStart = "slow-start",
@@ -47,6 +48,19 @@ pub struct GroupListQuery {
     pub text: Option<String>,
     pub limit: Option<String>,
     pub r#continue: Option<String>,
+}
+
+/// The query of `POST /groups/{name}/revert`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct RevertQuery {
+    /// Reports the effect without changing anything. A viewer may make a dry run.
+    pub dry_run: Option<bool>,
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    pub max_affected: Option<usize>,
+    /// The version to return to instead of the previous one, as `NUMBER` or `NAME@NUMBER`.
+    #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}@)?[1-9][0-9]{0,8}$", example = "edge@1")]
+    pub to: Option<String>,
 }
 
 /// The proposed change and the pagination parameters.
@@ -83,6 +97,11 @@ pub struct PutGroup {
     pub configuration: Option<Option<Assignment>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pace: Option<Pace>,
+    /// The plan that every later change of the group follows, or null to follow `pace`.
+    #[serde(default, deserialize_with = "deserialize_present")]
+    #[schema(value_type = Option<GroupPlan>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Option<GroupPlan>>,
     /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
     /// out like a new version.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -95,6 +114,12 @@ pub struct PutGroup {
     /// with 409 `components_missing`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_missing: bool,
+    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now: Option<String>,
+    /// The ids of open rollouts that the change may end together with their plans, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 /// A version to assign.
@@ -108,7 +133,9 @@ pub struct Assignment {
 }
 
 /// Distinguishes a null field from an absent one.
-fn deserialize_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<Assignment>>, D::Error> {
+fn deserialize_present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
 
@@ -146,14 +173,23 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub dry_run: Option<bool>,
-    /// Connected members on which the assigned version failed.
+    /// The effect of the change. Present only in the answer to a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub effect: Option<Effect>,
+    /// The agents on which the latest rollout failed or that it made unhealthy. The filter `failed_in=ID`, with the id in
+    /// `latest_rollout`, lists them.
     pub failed: usize,
+    /// The id of the group's latest rollout, whether it is open or not.
+    pub latest_rollout: Option<String>,
     /// The number of members.
     pub matched: usize,
     pub name: Arc<str>,
     /// The version that is being rolled out.
     pub next: Option<GroupVersion>,
     pub pace: Pace,
+    /// The standing plan, which takes precedence over `pace`.
+    pub plan: Option<GroupPlan>,
     /// The previously settled version, which `revert` restores.
     pub previous: Option<GroupVersion>,
     pub priority: i32,
@@ -240,6 +276,7 @@ pub struct Quarantine {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeleteDryRun {
     pub dry_run: bool,
+    pub effect: Effect,
     pub name: Arc<str>,
     pub would_change: WouldChange,
 }
@@ -266,6 +303,8 @@ pub struct GroupPreview {
     pub r#continue: Option<String>,
     /// The number of disconnected agents that would change, in addition to `would_change`.
     pub disconnected: usize,
+    /// The effect of the proposed change.
+    pub effect: Effect,
     pub items: Vec<PreviewAgent>,
     /// The number of members.
     pub matched: usize,

@@ -179,8 +179,6 @@ codes! {
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
-    /// Only a rollout with stages can be advanced by hand.
-    RolloutNotStaged = "rollout_not_staged", CONFLICT, false, "the rollout has no stages";
     /// The group has an open rollout. Wait for it, roll it back, or name it in `replaces`.
     RolloutOpen = "rollout_open", CONFLICT, false, "the group has an open rollout";
     /// The rollout has ended or is being rolled back.

@@ -7,13 +7,27 @@ use utoipa::ToSchema;
 
 use crate::groups::Assignment;
 
+/// The standing plan of a group. Every change of what the group runs follows it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupPlan {
+    /// One to ten stages, of which the last covers 100 percent.
+    pub stages: Vec<NewStage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gates: Option<RolloutGates>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_gate: Option<OnGate>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<RolloutWindow>,
+}
+
 /// A request to start a rollout.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRollout {
     pub group: String,
     pub configuration: Assignment,
-    /// One to ten stages, of which the last covers 100 percent. Without stages, the rollout follows the group's `pace`,
+    /// One to ten stages, of which the last covers 100 percent. Without stages, the rollout follows the group's plan,
     /// and `gates`, `on_gate`, `start_at` and `window` are not allowed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stages: Option<Vec<NewStage>>,
@@ -29,6 +43,9 @@ pub struct NewRollout {
     pub window: Option<RolloutWindow>,
     /// The id of the group's open rollout, which the new rollout replaces.
     pub replaces: Option<String>,
+    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now: Option<String>,
     /// Starts even if connected agents lack some components of the version.
     #[serde(default)]
     pub allow_missing: bool,
@@ -52,6 +69,7 @@ impl NewRollout {
             start_at: None,
             window: None,
             replaces: None,
+            now: None,
             allow_missing: false,
             region: None,
             max_affected: None,

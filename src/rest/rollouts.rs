@@ -7,7 +7,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 use uuid::Uuid;
 
-use crate::changes::{ChangeQuery, WouldChange};
+use crate::changes::{ChangeQuery, Effect, WouldChange};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
@@ -21,10 +21,12 @@ endpoints! {
     SHOW_ROLLOUT = GET "/api/v1/rollouts/{id}" -> Rollout;
     /// Pause a rollout
     PAUSE_ROLLOUT = POST "/api/v1/rollouts/{id}/pause" -> Rollout;
+    /// Pause every open rollout
+    PAUSE_ALL_ROLLOUTS = POST "/api/v1/rollouts/pause" -> RolloutList;
     /// Resume a paused rollout
     RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
     /// Roll back to the previous version
-    ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" -> Rollout;
+    ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RollbackQuery) -> Rollout;
     /// Advance to the next stage
     ADVANCE_ROLLOUT = POST "/api/v1/rollouts/{id}/advance" query(AdvanceQuery) -> Rollout;
     /// Cancel a rollout that has made no offer
@@ -49,8 +51,10 @@ named_enum! {
         RollingBack = "rolling_back",
         /// The group runs the version.
         Succeeded = "succeeded",
-        /// The group runs the previous version.
+        /// Every connected agent runs what it ran before.
         RolledBack = "rolled_back",
+        /// It was rolled back, but some agents could not return; see `counts.stranded`.
+        Failed = "failed",
         /// It was withdrawn, or its group was deleted or unassigned.
         Cancelled = "cancelled",
         /// A later rollout took its place.
@@ -87,6 +91,14 @@ impl PartialSchema for StateFilter {
 
 impl ToSchema for StateFilter {}
 
+/// The query of `POST /rollouts/{id}/rollback`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct RollbackQuery {
+    /// Reports the effect without changing anything.
+    pub dry_run: Option<bool>,
+}
+
 /// The query of `POST /rollouts/{id}/advance`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -117,6 +129,10 @@ pub struct Rollout {
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
     pub counts: RolloutCounts,
+    /// The effect of the change. Present only in the answer to a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub effect: Option<Effect>,
     pub ended_at: Option<String>,
     /// The errors that agents reported, most frequent first.
     pub failures: Vec<RolloutFailure>,
@@ -185,6 +201,9 @@ pub struct RolloutCounts {
     pub failed: u32,
     /// Agents that were sent the version but did not report a result in time.
     pub silent: u32,
+    /// Agents that keep the version after a rollback, because they have no way back or it did not work.
+    #[serde(default)]
+    pub stranded: u32,
     /// Agents that stayed unhealthy after they were sent the version.
     pub unhealthy: u32,
 }
@@ -252,6 +271,7 @@ named_enum! {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RolloutPreview {
     pub dry_run: bool,
+    pub effect: Effect,
     pub from: Option<GroupVersion>,
     pub group: Arc<str>,
     pub stages: Vec<StagePreview>,

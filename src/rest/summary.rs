@@ -35,6 +35,8 @@ named_enum! {
         BackupOverdue = "backup_overdue",
         NoCapability = "no_capability",
         Diverged = "diverged",
+        Held = "held",
+        Stranded = "stranded",
     }
 }
 

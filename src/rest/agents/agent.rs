@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{AgentState, ConfigCondition, ConfigStatus, Transport};
 use crate::OrOther;
-use crate::changes::WouldChange;
+use crate::changes::{Effect, WouldChange};
 use crate::regions::MissingRegion;
 
 /// One agent.
@@ -63,6 +63,10 @@ pub struct Agent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub would_change: Option<WouldChange>,
+    /// The effect of the change. Present only in the answer to a change of labels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub effect: Option<Effect>,
     /// With `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -93,6 +97,9 @@ pub struct AgentConfig {
     /// The `hash` of the version that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason.
+    #[serde(default)]
+    pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.
     pub reported_hash: Option<String>,
     #[schema(value_type = ConfigStatus)]

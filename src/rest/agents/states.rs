@@ -38,6 +38,8 @@ closed_enum! {
         Applying = "applying",
         /// The rollout has not reached the agent yet.
         Waiting = "waiting",
+        /// The agent keeps what it runs until an operator starts a rollout, as after a restore.
+        Held = "held",
         /// The agent is not connected. It is offered the desired version when it reconnects.
         Offline = "offline",
         /// The agent does not accept remote configuration.
