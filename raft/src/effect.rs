@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::{ConfigHash, DispatchId, Fence, InstanceUid, NodeId, RolloutId};
+use crate::ids::{DispatchId, Fence, InstanceUid, NodeId, RolloutId};
 
 /// One change caused by an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,8 +23,8 @@ pub enum Effect {
     AgentChanged {
         /// The agent.
         uid: InstanceUid,
-        /// Whether labels, name, type or version changed, so that the agent's group may differ.
-        may_change_group: bool,
+        /// Whether labels, name, type or version changed or the agent's course did, so that its desired release may differ.
+        may_change_desired: bool,
     },
     /// A group was created, changed or removed, so that desired configurations may differ.
     GroupChanged {
@@ -55,13 +55,6 @@ pub enum Effect {
     },
     /// A token changed.
     TokensChanged,
-    /// A version that failed on an agent may be offered to that agent again.
-    FailureForgotten {
-        /// The agent.
-        uid: InstanceUid,
-        /// The version.
-        hash: ConfigHash,
-    },
     /// A named lease was granted, released or lost.
     LeaseChanged {
         /// The lease.

@@ -41,13 +41,17 @@ number! {
     DispatchId
 }
 number! {
-    /// Identifies a rollout: the log index of the entry that started it.
+    /// Identifies a rollout. Later rollouts have higher ids.
     RolloutId
 }
 
 /// The [keyed](crate::records::HashKey) hash of the files of a version. Agents report it back as `config_hash`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
+
+/// Identifies a release by its content; see [`ReleaseId::of`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ReleaseId(pub [u8; 16]);
 
 /// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -72,4 +76,5 @@ macro_rules! hex {
     };
 }
 hex!(ConfigHash);
+hex!(ReleaseId);
 hex!(BodyHash);

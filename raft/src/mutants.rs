@@ -60,6 +60,18 @@ pub enum Mutant {
     FenceSurvivesEpoch,
     /// The reports that are held back during a claim are not released when the claim ends.
     ClaimUnsettled,
+    /// Agents that an edit moves into a group get its settled release without a rollout.
+    NewcomersAdmitted,
+    /// A group that takes the agents of another does not inherit its quarantines.
+    QuarantineLeftBehind,
+    /// A stage soaks and passes although none of its agents works.
+    EvidenceIgnored,
+    /// A rollback ends without waiting for its agents.
+    RollbackEndsEarly,
+    /// Canaries that have left are not replaced.
+    CanariesNotReplaced,
+    /// The effect of a change overlooks agents that change groups.
+    MovesNotAnnounced,
 }
 
 #[cfg(feature = "mutants")]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
-use crate::records::{Dispatch, EnrollmentToken, Group, RolloutRecord, Session, Token, Variables, Version};
+use crate::records::{Dispatch, EnrollmentToken, Group, Session, Token, Version};
 
 /// The result of a proposal that takes effect. Each such type corresponds to one variant of [`Outcome`].
 pub trait Output: Sized {
@@ -82,12 +82,14 @@ outcomes! {
         /// False if the newest version already had the same content.
         created: bool,
     },
-    /// The group after the change.
-    Group as StoredGroup {
-        /// The group, without its variables and renderings.
-        group: Arc<Group>,
-        /// Whether the group was created.
+    /// The change took effect, or there was nothing to change.
+    Changed as Changed {
+        /// The group that was edited last, without its variables.
+        group: Option<Arc<Group>>,
+        /// Whether that group was created.
         created: bool,
+        /// The latest rollout of that group, or the rollout that was steered.
+        rollout: Option<RolloutId>,
     },
     /// The dispatch after the change.
     Dispatch(Arc<Dispatch>),
@@ -136,18 +138,6 @@ outcomes! {
         /// The last term in which the transfer may be carried out.
         term: u64,
     },
-    /// The rollout after the change.
-    Rollout(Arc<RolloutRecord>),
-}
-
-impl StoredGroup {
-    /// Leaves out the variables. They may be secret, and an outcome outlives its group under an idempotency key.
-    pub(crate) fn new(group: &Group, created: bool) -> Self {
-        Self {
-            group: Arc::new(Group { variables: Variables::new(), renderings: Vec::new(), ..group.clone() }),
-            created,
-        }
-    }
 }
 
 impl Output for () {
@@ -312,9 +302,6 @@ pub enum Rejection {
     /// A live node owns the agent's session.
     #[error("agent {0} is connected")]
     AgentConnected(InstanceUid),
-    /// The rollout changed since the proposer read it.
-    #[error("the rollout of group {0} has changed")]
-    StaleRollout(Arc<str>),
     /// The group has no quarantined version.
     #[error("nothing is quarantined in group {0}")]
     NothingQuarantined(Arc<str>),
@@ -398,9 +385,9 @@ pub enum Rejection {
         /// The first group that uses it.
         group: Arc<str>,
     },
-    /// The version or the variables that the proposer rendered are no longer current.
-    #[error("the version or the variables of group {0} changed at the same time")]
-    RenderingOutdated(Arc<str>),
+    /// The state from which the change was planned is no longer current.
+    #[error("other changes were made at the same time")]
+    ChangeOutdated,
     /// The plan of a rollout has a mistake.
     #[error("{detail}")]
     InvalidPlan {
@@ -432,9 +419,6 @@ pub enum Rejection {
     /// A gate of the rollout has reached its limit.
     #[error("a gate has stopped rollout {0}: resume it or roll it back")]
     GateExceeded(RolloutId),
-    /// The rollout has no stages, because it follows a default plan.
-    #[error("rollout {0} has no stages: it advances as agents confirm")]
-    RolloutNotStaged(RolloutId),
     /// The link to another cluster cannot be changed in this way.
     #[error(transparent)]
     Region(#[from] RegionRejection),

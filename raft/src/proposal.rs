@@ -18,13 +18,11 @@ pub use crate::fleet::agents::node_batch::SessionOp;
 pub use crate::fleet::agents::note_read::RawBody;
 pub use crate::fleet::agents::note_silence::SilenceNote;
 pub use crate::fleet::backups::note_snapshot::SnapshotStep;
+pub use crate::fleet::changes::{Arrival, Assign, Edit, PutGroup, Rendered, RolloutCommand, SetLabels, Start};
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
-pub use crate::fleet::groups::put_group::{Assign, Rendered};
 pub use crate::fleet::regions::change_region::RegionStep;
-pub use crate::fleet::rollouts::move_rollout::{RolloutMove, StageMove};
-pub use crate::fleet::rollouts::note_rollouts::{RolloutNote, StageNote};
-pub use crate::fleet::rollouts::steer_rollout::RolloutCommand;
+pub use crate::fleet::rollouts::move_rollouts::{RolloutMove, Step};
 use crate::fleet::{Context, Fleet};
 use crate::outcome::{Outcome, Output, Rejection};
 
@@ -169,8 +167,8 @@ proposals! {
     NodeBatch(NodeBatch) in agents::node_batch,
     StageBody(StageBody) in configurations::stage_body,
     CreateVersion(CreateVersion) in configurations::create_version,
-    PutGroup(PutGroup) in groups::put_group,
-    DeleteGroup(DeleteGroup) in groups::delete_group,
+    StageEdits(StageEdits) in changes::stage_edits,
+    Change(Change) in changes,
     CreateDispatch(CreateDispatch) in dispatches::create_dispatch,
     ExpandDispatch(ExpandDispatch) in dispatches::expand_dispatch,
     MarkDeliveries(MarkDeliveries) in dispatches::mark_deliveries,
@@ -180,13 +178,9 @@ proposals! {
     ByOperator(ByOperator) in audit::by_operator,
     TrimAudit(TrimAudit) in audit::trim_audit,
     NoteRead(NoteRead) in agents::note_read,
-    SetLabels(SetLabels) in agents::set_labels,
     ForgetAgent(ForgetAgent) in agents::forget_agent,
     Retention(Retention) in retention,
-    MoveRollout(MoveRollout) in rollouts::move_rollout,
-    ForgetFailures(ForgetFailures) in rollouts::forget_failures,
-    LiftQuarantine(LiftQuarantine) in rollouts::lift_quarantine,
-    RevertGroup(RevertGroup) in groups::revert_group,
+    MoveRollouts(MoveRollouts) in rollouts::move_rollouts,
     PutRolloutRules(PutRolloutRules) in rollouts::put_rollout_rules,
     CreateToken(CreateToken) in tokens::create_token,
     DeleteToken(DeleteToken) in tokens::delete_token,
@@ -212,13 +206,10 @@ proposals! {
     NoteClock(NoteClock) in cluster::note_clock,
     NoteVersionRead(NoteVersionRead) in configurations::note_version_read,
     DeleteJoinToken(DeleteJoinToken) in cluster::delete_join_token,
-    NoteRollouts(NoteRollouts) in rollouts::note_rollouts,
-    SteerRollout(SteerRollout) in rollouts::steer_rollout,
     DeleteConfiguration(DeleteConfiguration) in configurations::delete_configuration,
     ChangeBrowserSessions(ChangeBrowserSessions) in tokens::change_browser_sessions,
     NoteSilence(NoteSilence) in agents::note_silence,
     MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
-    StartRollout(Box<StartRollout>) in rollouts::start_rollout,
     ChangeRegion(Box<ChangeRegion>) in regions::change_region,
     NoteBackup(NoteBackup) in backups::note_backup,
 }

@@ -182,7 +182,7 @@ impl Changes {
                 state.moved.insert((*uid, *fence));
                 (true, false)
             }
-            Effect::AgentChanged { uid, may_change_group: true } => {
+            Effect::AgentChanged { uid, may_change_desired: true } => {
                 state.desired.add(*uid);
                 (true, false)
             }
@@ -313,7 +313,7 @@ mod tests {
     async fn changes_before_the_wait_are_not_missed() {
         let changes = Changes::new(NodeId(1));
         let uid = InstanceUid::from_u128(7);
-        changes.publish(3, vec![Effect::AgentChanged { uid, may_change_group: true }]);
+        changes.publish(3, vec![Effect::AgentChanged { uid, may_change_desired: true }]);
         let (agents, moved) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
         assert!(moved.is_empty() && changes.take_cleared_failures().is_empty());

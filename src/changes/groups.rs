@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_collector::variables;
 use ampora_raft::proposal::{Assign, PutGroup};
-use ampora_raft::records::{Pace, Variables, VersionRef};
+use ampora_raft::records::{Pace, ReleaseRef, Variables};
 use ampora_rest::groups::{self as rest, GroupVersion};
 use ampora_view::redact::REPLACEMENT;
 
@@ -58,6 +58,6 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 }
 
 /// Returns a version as the API names it.
-pub fn group_version(version: &VersionRef) -> GroupVersion {
+pub fn group_version(version: &ReleaseRef) -> GroupVersion {
     GroupVersion { hash: version.hash.to_string(), name: Arc::clone(&version.configuration), version: version.version }
 }

@@ -50,7 +50,7 @@ pub fn agent_would_change(before: &Fleet, after: &Fleet, record: &AgentRecord) -
     let current = after.desired(record);
     let target_hash = |fleet: &Fleet, desired: &Desired| {
         let group = desired.group.as_deref();
-        group.and_then(|group| fleet.target_version_for(group, record)).map(|version| version.hash)
+        group.and_then(|group| fleet.target_release_for(group, record)).map(|version| version.hash)
     };
     let Some(target) = target_hash(after, &current) else {
         return false;

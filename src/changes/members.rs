@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_live::index::AgentIndex;
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, Group, VersionRef};
+use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
 use ampora_rest::groups::GroupAgents;
 use ampora_view::confirmed::{accepts_config, is_confirmed, running_hash};
 
@@ -61,7 +61,7 @@ impl OverlapCounts {
 /// Returns whether an agent accepts remote configuration but does not run its target version.
 pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
-    let version = group.and_then(|group| fleet.target_version_for(group, record));
+    let version = group.and_then(|group| fleet.target_release_for(group, record));
     version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
 }
 
@@ -118,7 +118,7 @@ pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
 impl MemberCounts {
     fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
         let is_affected = is_outdated(fleet, desired, record);
-        let version = fleet.target_version_for(group, record);
+        let version = fleet.target_release_for(group, record);
         let runs_target = version.is_some_and(|version| is_confirmed(record, version.hash));
         self.matched += 1;
         if !fleet.session_valid(record) {
@@ -143,7 +143,7 @@ const RUNNING_MAX: usize = 5;
 impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
+    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(ReleaseRef, usize)> {
         let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
@@ -157,7 +157,7 @@ impl MemberCounts {
 
 /// Resolves a hash to a version. Prefers the group's own versions. Otherwise, returns the newest
 /// version with that hash from the first configuration that contains one.
-fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
+fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<ReleaseRef> {
     let assignment = group.assignment.iter();
     let assigned = assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
     let rollout = fleet.rollout(&group.name);

@@ -121,7 +121,7 @@ impl FleetComparison {
     fn item(&self, record: &AgentRecord, (is_member, is_affected): (bool, bool)) -> PreviewAgent {
         let (old, new) = (self.before.desired(record), self.after.desired(record));
         let version = |fleet: &Fleet, group: Option<&Group>| {
-            group.and_then(|group| fleet.target_version_for(group, record)).map(group_version)
+            group.and_then(|group| fleet.target_release_for(group, record)).map(group_version)
         };
         PreviewAgent {
             changes: is_affected,

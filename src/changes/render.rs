@@ -12,7 +12,7 @@ use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
-use ampora_raft::records::{Variables, VersionRef};
+use ampora_raft::records::{ReleaseRef, Variables};
 
 use crate::groups::group_version;
 use crate::versions::{hash_files, read_files};
@@ -44,7 +44,7 @@ pub struct PreparedChange {
 
 /// A version with the variables of a group.
 pub(crate) struct RenderedVersion {
-    pub(crate) version: VersionRef,
+    pub(crate) version: ReleaseRef,
     /// The files as they are stored.
     pub(crate) template: Files,
     /// The files as agents get them.
@@ -80,12 +80,12 @@ impl GroupChange {
                 variables::render(&template, &values).map_err(|error| variable_error(&group.name, &version, error))?;
             let hash = hash_files(fleet, &files);
             hashes = Some((version.hash, hash));
-            let current = fleet.group(&group.name).and_then(|old| fleet.target_version(old));
+            let current = fleet.group(&group.name).and_then(|old| fleet.target_release(old));
             if current.is_none_or(|current| current.hash != hash) {
                 if hash != version.hash {
                     check_syntax(&version, files.clone()).await?;
                 }
-                new_target = Some(RenderedVersion { version: VersionRef { hash, ..version }, template, files });
+                new_target = Some(RenderedVersion { version: ReleaseRef { hash, ..version }, template, files });
             }
         }
         group.rendered = needs_rendering.then(|| Box::new(Rendered { values, sets_values, hashes }));
@@ -114,7 +114,7 @@ impl PreparedChange {
     /// the change applied.
     pub(crate) async fn check_components(&self, bodies: &dyn Bodies, after: &Fleet) -> Result<(), ChangeError> {
         match (&self.new_target, after.group(&self.group)) {
-            (Some(target), Some(group)) if after.target_version(group) == Some(&target.version) => {
+            (Some(target), Some(group)) if after.target_release(group) == Some(&target.version) => {
                 components::require(bodies, after, group, target).await
             }
             _ => Ok(()),
@@ -123,7 +123,7 @@ impl PreparedChange {
 }
 
 /// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.
-async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), ChangeError> {
+async fn check_syntax(version: &ReleaseRef, files: Files) -> Result<(), ChangeError> {
     let syntax_check = heavy(move || {
         let unreadable = files.iter().find_map(|file| Some((file, parses_with_content(file).err()?.error.line)));
         unreadable.map(|(file, line)| match &*file.name {
@@ -141,7 +141,7 @@ async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), ChangeEr
     Err(ChangeError::invalid("/variables", detail))
 }
 
-fn variable_error(group: &Arc<str>, version: &VersionRef, error: VariableError) -> ChangeError {
+fn variable_error(group: &Arc<str>, version: &ReleaseRef, error: VariableError) -> ChangeError {
     let VariableError::Missing(names) = error else {
         return ChangeError::invalid("/variables", error);
     };

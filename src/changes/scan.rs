@@ -34,7 +34,7 @@ impl<'a> AgentScan<'a> {
     pub fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
         let rollouts = after.changed_rollouts(before).into_iter();
         let names: BTreeSet<_> = rollouts
-            .filter_map(|id| after.rollout_record(id))
+            .filter_map(|id| after.rollout(id))
             .map(|rollout| Arc::clone(&rollout.group))
             .chain(after.changed_groups(before))
             .chain(group.cloned())

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::records::{Role, VersionRef};
+use ampora_raft::records::{ReleaseRef, Role};
 use ampora_rest::agents::{AgentRow, ConfigCondition, DesiredVersion, RowConfig, RowHealth};
 
 use super::index::IndexedAgent;
 
 /// Returns the name and number of a version.
-pub fn desired_version(version: &VersionRef) -> DesiredVersion {
+pub fn desired_version(version: &ReleaseRef) -> DesiredVersion {
     DesiredVersion { name: Arc::clone(&version.configuration), version: version.version }
 }
 

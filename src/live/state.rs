@@ -2,7 +2,7 @@
 
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{AgentRecord, ReleaseReason, Session, VersionRef};
+use ampora_raft::records::{AgentRecord, ReleaseReason, ReleaseRef, Session};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::{FleetTime, WallTime};
 use ampora_view::confirmed::{accepts_config, is_confirmed, reports_status};
@@ -90,7 +90,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, 
 }
 
 /// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
-fn evidence(record: &AgentRecord, version: &VersionRef) -> ConfigCondition {
+fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
     if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines)) {
         ConfigCondition::Diverged
     } else if reports_status(record) {

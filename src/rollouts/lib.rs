@@ -1,5 +1,7 @@
-//! Rollout logic without I/O, shared by the REST API and the background task that drives rollouts.
+//! The rollout engine, without I/O: a census of the agents, the planner that turns it into the next step, and the effect
+//! of a change. See `docs/adr/2026-12-26-changes.md`.
 
 pub mod coverage;
+pub mod impact;
 pub mod phase;
 pub mod schedule;

@@ -18,6 +18,7 @@ use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
 /// The context of one entry.
+#[derive(Clone)]
 pub struct Context<'a> {
     /// The log index of the entry.
     pub(super) index: u64,

@@ -75,10 +75,15 @@ impl Fleet {
         union(self.agents.changed_since(&old.agents), silences)
     }
 
-    /// The groups whose record or rollout state changed since `old`.
+    /// The groups whose record, quarantines or rollout changed since `old`, ignoring the counts of rollouts.
     pub fn changed_groups(&self, old: &Self) -> Vec<Arc<str>> {
-        let rollouts = self.rollouts.changed_since(&old.rollouts);
-        union(self.groups.changed_since(&old.groups), rollouts)
+        let mut names = self.quarantines.changed_since(&old.quarantines);
+        for rollout in self.changed_rollouts(old).into_iter().filter_map(|id| self.rollout(id)) {
+            if old.rollout(rollout.id).is_none_or(|before| before.revision != rollout.revision) {
+                names.push(Arc::clone(&rollout.group));
+            }
+        }
+        union(self.groups.changed_since(&old.groups), names)
     }
 
     /// The configurations that changed since `old`.
@@ -88,7 +93,7 @@ impl Fleet {
 
     /// The rollouts whose record changed since `old`.
     pub fn changed_rollouts(&self, old: &Self) -> Vec<RolloutId> {
-        self.rollout_records.changed_since(&old.rollout_records)
+        self.rollouts.changed_since(&old.rollouts)
     }
 
     /// The dispatches that changed since `old`.

@@ -4,6 +4,8 @@
 //! enough. All sizes are in bytes.
 
 /// The maximum number of rows that one log entry can change. The store writes them in one batch.
+///
+/// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it.
 pub const ROWS_MAX: usize = 512;
 
 /// The number of rows, out of [`ROWS_MAX`], that every entry reserves for bookkeeping.
@@ -103,35 +105,50 @@ pub const GROUPS_MAX: usize = 1_000;
 /// The maximum number of variables in one group.
 pub const VARIABLES_MAX: usize = 64;
 
-/// The maximum total size of the names and values of a group's variables. A group stores up to four such sets in one
-/// row.
+/// The maximum total size of the names and values of a group's variables.
 pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
 
-/// The maximum number of failed agents that are stored for one rollout. It is also the highest value for
-/// `rollout.quarantine_failures`.
+/// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
 pub const FAILURES_MAX: usize = 1_000;
-
-/// A version whose rollout is complete is only quarantined if at least one in this many connected agents fails (5 %).
-pub const SETTLED_FAILURES_DIVISOR: u32 = 20;
 
 /// The maximum number of quarantined versions per group. Above the limit, the oldest is removed.
 pub const QUARANTINED_MAX: usize = 16;
 
 /// The maximum number of stored rollouts. Above the limit, the oldest one that has ended is removed.
-pub const ROLLOUT_RECORDS_MAX: usize = 10_000;
+pub const ROLLOUTS_MAX: usize = 10_000;
 
 /// How long a rollout is kept after its end, in fleet time: 90 days.
 pub const ROLLOUT_KEPT_MS: u64 = 7_776_000_000;
 
-/// The maximum number of agents in the first batch of a rollout. The batch grows beyond ten agents only while none of
-/// its agents has polled the server.
-pub const FIRST_BATCH_MAX: usize = 80;
+/// The maximum number of edits in one change. It allows replacing all groups, each with a version of its own.
+pub const EDITS_MAX: usize = 4 * GROUPS_MAX;
+
+/// The maximum number of entries in which the edits of one change are staged, which is 8 MiB in total.
+pub const CHANGE_PARTS_MAX: u16 = 32;
+
+/// The maximum number of stored releases. A release is kept while a group or an agent refers to it.
+pub const RELEASES_MAX: usize = 20_000;
+
+/// The number of unused releases that one change removes, in addition to as many as it adds.
+pub const RELEASES_STEP: usize = 16;
+
+/// The maximum number of distinct ways back that a rollout protects from deletion.
+pub const WAYS_BACK_MAX: usize = 64;
+
+/// The maximum number of agents that a stage lists by UID, in addition to the agents that its threshold covers.
+pub const STAGE_NAMED_MAX: usize = 32;
+
+/// The maximum number of rollouts that one entry can move.
+pub const ROLLOUT_MOVES_MAX: usize = 20;
+
+/// The maximum size of the census of one rollout.
+pub const PROGRESS_BYTES_MAX: usize = 7 * 1024;
+
+/// The maximum number of agents that one step of a rollout marks as failed.
+pub const FAILED_STEP: usize = 256;
 
 /// The maximum number of stages in a rollout plan.
 pub const STAGES_MAX: usize = 10;
-
-/// The maximum number of agents that a stage lists by UID, in addition to the agents that its threshold covers.
-pub const STAGE_NAMED_MAX: usize = 16;
 
 /// The maximum size of a stage name or a time zone name.
 pub const PLAN_NAME_BYTES_MAX: usize = 64;
@@ -149,16 +166,9 @@ pub const FAILURE_MESSAGES_MAX: usize = 8;
 /// The maximum number of agents that are stored as examples for each error message.
 pub const FAILURE_EXAMPLES_MAX: usize = 3;
 
-/// The maximum number of rollouts whose progress one entry can record.
-pub const ROLLOUT_NOTES_MAX: usize = 64;
-
-/// The maximum number of agents whose failures one entry can clear, or that it can count as unhealthy.
-pub const FORGET_MAX: usize = 256;
-
 /// The maximum number of operations that a node actually puts into one batch.
 ///
-/// It is lower than [`OPS_MAX`], because a reported failure may also change a group and its rollout. Once an entry
-/// reaches [`ROWS_MAX`], further failures in it are not counted.
+/// It is lower than [`OPS_MAX`], because a report may also change the row of a rollout.
 pub const OPS_PROPOSED_MAX: usize = 400;
 
 /// The maximum number of API tokens.

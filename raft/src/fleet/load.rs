@@ -69,8 +69,7 @@ impl Fleet {
         self.dispatches.values().for_each(|dispatch| derived.index_dispatch(dispatch));
         self.deliveries.iter().for_each(|(key, delivery)| derived.index_delivery(*key, &delivery.state));
         self.tokens.values().for_each(|token| derived.index_token(token));
-        self.rollouts.values().for_each(|rollout| derived.index_candidate(rollout));
-        self.rollout_records.values().for_each(|record| derived.index_rollout_record(record));
+        self.rollouts.values().for_each(|rollout| derived.index_rollout(rollout));
         for (key, row) in self.idempotency_keys.iter() {
             derived.idempotency_order.insert_cow((row.index, Arc::clone(key)));
         }
@@ -139,25 +138,15 @@ impl Fleet {
 
     fn check_groups(&self) -> Result<(), LoadError> {
         for group in self.groups(None) {
-            let assignment = group.assignment.iter();
-            let versions = assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
-            for version in versions {
-                if !self.can_offer(&group.name, version) {
-                    let key = RowKey::Group(Arc::clone(&group.name));
-                    return Err(contradiction(key, "it assigns a version that does not exist"));
-                }
+            if group.assigned.iter().chain(&group.settled).any(|release| self.release(release.id).is_none()) {
+                let key = RowKey::Group(Arc::clone(&group.name));
+                return Err(contradiction(key, "it assigns a release that does not exist"));
             }
         }
-        for (name, _) in self.rollouts.iter() {
-            if self.groups.get(name).is_none() {
-                let key = RowKey::Rollout(Arc::clone(name));
-                return Err(contradiction(key, "its group is missing"));
-            }
-        }
-        for (id, record) in self.rollout_records.iter() {
+        for (id, record) in self.rollouts.iter() {
             let open = self.open_rollout(&record.group);
             if record.is_open() && open.is_none_or(|open| open.id != *id) {
-                let key = RowKey::RolloutRecord(*id);
+                let key = RowKey::Rollout(*id);
                 return Err(contradiction(key, "its group has another open rollout"));
             }
         }

@@ -18,6 +18,7 @@ pub(crate) mod agents;
 mod apply;
 pub mod audit;
 pub(crate) mod backups;
+pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod configurations;
 mod context;
@@ -41,25 +42,24 @@ mod write;
 
 use std::sync::Arc;
 
-pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
+pub use agents::desired::{Basis, Desired, placement};
 pub use agents::search::{Search, SearchStep};
 use ampora_time::DeadlineTime;
 pub use backups::restore::{RESTORE_OFFSET, Restore};
 pub(crate) use context::Context;
 pub use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
-pub use groups::variables::check_variables_size;
+pub use groups::releases::check_variables_size;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
 pub use load::LoadError;
 pub use retention::{is_bare, is_past_retention};
-pub use rollouts::failure_threshold::GateReading;
 pub use tables::Fleet;
 pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 
 use crate::effect::Effect;
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, ReleaseId, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::rows::{Row, RowKey};
 
@@ -101,9 +101,8 @@ struct Derived {
     postings: agents::postings::Postings,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
-    /// Pairs of a candidate version and its group. The candidate is the version of the group's current or latest
-    /// rollout. Failures are only counted for candidates.
-    candidates: Index<(ConfigHash, Arc<str>)>,
+    /// The number of agents that have each release, or have it as their way back. Unused releases are omitted.
+    release_users: Lookup<ReleaseId, u32>,
     /// API tokens by deadline.
     token_expiry: Index<(DeadlineTime, Arc<str>)>,
     /// Enrollment tokens by the hash of their secret.
@@ -130,7 +129,7 @@ pub struct Applied {
     /// Notices of what changed. They wake the tasks that depend on the changed data.
     pub effects: Vec<Effect>,
     /// Keys of the changed or removed in-memory rows, sorted and without duplicates. `dirty` and `puts` together
-    /// have at most 512 elements.
+    /// have at most 512 elements, unless the entry is a change of many groups.
     pub dirty: Vec<RowKey>,
     /// Changes to rows that are only on disk; `None` removes the row.
     pub puts: Vec<(RowKey, Option<Row>)>,

@@ -3,13 +3,12 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use ampora_time::{DeadlineTime, FleetTime};
+use ampora_time::DeadlineTime;
 
 use super::Fleet;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
-    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, Rollout, RolloutRules,
-    Session, Token, VersionRef,
+    AgentRecord, BodyMeta, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, RolloutRules, Session, Token,
 };
 
 const MIN_UID: InstanceUid = InstanceUid::nil();
@@ -96,59 +95,6 @@ impl Fleet {
     /// Iterates over the groups, sorted by name and starting after the name `after`.
     pub fn groups(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Group>> {
         self.groups.after(after.map(Arc::from))
-    }
-
-    /// Returns the rollout state of a group; `None` before its first assignment.
-    pub fn rollout(&self, group: &str) -> Option<&Arc<Rollout>> {
-        self.rollouts.get(group)
-    }
-
-    /// The rollout states of all groups, sorted by name.
-    pub fn rollouts(&self) -> impl Iterator<Item = &Arc<Rollout>> {
-        self.rollouts.values()
-    }
-
-    /// Iterates over the groups with a running rollout, sorted by the hash of the version and then by name.
-    pub fn running_rollouts(&self) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
-        (&self.derived.candidates).into_iter().filter_map(|(_, name)| {
-            let rollout = self.rollouts.get(name)?;
-            let candidate = rollout.candidate.as_ref()?;
-            let group = self.groups.get(name)?;
-            candidate.settled_at.is_none().then_some((group, rollout, candidate))
-        })
-    }
-
-    /// Iterates over the groups with a candidate, which is a version whose failures are being counted.
-    ///
-    /// A version is a candidate during its rollout, and for `confirm_timeout_ms` after it has settled.
-    pub fn candidates(&self, fleet_time: FleetTime) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
-        let timeout_ms = self.rollout_rules().confirm_timeout_ms;
-        (&self.derived.candidates).into_iter().filter_map(move |(_, name)| {
-            let rollout = self.rollouts.get(name)?;
-            let candidate = rollout.candidate.as_ref()?;
-            let group = self.groups.get(name)?;
-            let settled_at = candidate.settled_at.unwrap_or(fleet_time);
-            (fleet_time <= settled_at + timeout_ms).then_some((group, rollout, candidate))
-        })
-    }
-
-    /// Returns `true` if the next version of the group is in quarantine.
-    pub fn is_next_quarantined(&self, group: &Group) -> bool {
-        let assignment = group.assignment.as_ref();
-        let next = assignment.and_then(|assignment| assignment.next.as_ref());
-        next.is_some_and(|next| {
-            let rollout = self.rollouts.get(&group.name);
-            let mut quarantined = rollout.iter().flat_map(|rollout| &rollout.quarantined);
-            quarantined.any(|quarantined| quarantined.version.hash == next.hash)
-        })
-    }
-
-    /// Returns the version that the group will run once its rollout is complete. If the next version is quarantined,
-    /// this is the settled version.
-    pub fn target_version<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
-        let assignment = group.assignment.as_ref()?;
-        let next = assignment.next.as_ref();
-        next.filter(|_| !self.is_next_quarantined(group)).or(assignment.settled.as_ref())
     }
 
     /// The settings for rollouts.

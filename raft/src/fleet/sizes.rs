@@ -20,12 +20,12 @@ pub fn encoded_bytes(value: &(impl Serialize + ?Sized)) -> usize {
     serialize(value, Counter(0)).0
 }
 
-/// An upper bound for the size of an encoded agent record, with any session. A claim or a release therefore never makes
+/// An upper bound for the size of an encoded agent record, with any session and without its course. A claim or a release therefore never makes
 /// a record too large.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
     let session_bytes = encoded_bytes(&(&agent.session, &agent.released));
     debug_assert!(session_bytes <= SESSION_BYTES);
-    encoded_bytes(agent) - session_bytes + SESSION_BYTES
+    encoded_bytes(agent) - encoded_bytes(&agent.course) - session_bytes + SESSION_BYTES
 }
 
 /// An upper bound for the size of an encoded [`crate::records::Label`].

@@ -7,8 +7,8 @@ use super::{Derived, Fleet, first};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::records::{
-    AgentRecord, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState, FleetMeta, Group,
-    IdempotencyRow, Node, Rollout, Token,
+    Action, AgentRecord, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState, FleetMeta,
+    Group, IdempotencyRow, Node, Token,
 };
 
 impl Fleet {
@@ -63,7 +63,8 @@ impl Fleet {
         }
     }
 
-    pub(super) fn put_group_record(&mut self, cx: &mut Context<'_>, group: Arc<Group>) {
+    pub(super) fn put_group_record(&mut self, cx: &mut Context<'_>, group: Group) {
+        let group = Arc::new(group);
         let name = Arc::clone(&group.name);
         if let Some(old) = self.groups.get(&name) {
             self.derived.groups.remove(old);
@@ -79,22 +80,6 @@ impl Fleet {
         };
         self.derived.groups.remove(&old);
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
-        if let Some(rollout) = self.rollouts.remove(cx, name) {
-            self.derived.unindex_candidate(&rollout);
-        }
-    }
-
-    /// Stores the rollout state of a group. Its revision is set to the index of the current log entry.
-    pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
-        rollout.revision = cx.index;
-        let name = Arc::clone(&rollout.group);
-        if let Some(old) = self.rollouts.get(&name) {
-            self.derived.unindex_candidate(old);
-        }
-        self.derived.index_candidate(&rollout);
-        // Wakes the tasks that follow the rollout.
-        cx.effect(Effect::GroupChanged { name: Arc::clone(&name) });
-        self.rollouts.put(cx, name, rollout);
     }
 
     /// Stores an API token. If it replaces a token with the same id, the browser sessions of that token end.
@@ -156,6 +141,10 @@ impl Fleet {
         let key = (delivery.dispatch, delivery.agent);
         let old = self.deliveries.get(&key).map(|old| old.state.clone());
         let new = delivery.state.clone();
+        let is_push = |dispatch: &Arc<Dispatch>| dispatch.action == Action::PushConfig;
+        if new == DeliveryState::Queued && old.is_none() && self.dispatches.get(&key.0).is_some_and(is_push) {
+            self.forgive(cx, key.1);
+        }
         self.derived.index_delivery(key, &new);
         self.deliveries.put(cx, key, delivery);
         cx.effect(Effect::DeliveryChanged { dispatch: key.0, agent: key.1 });
@@ -193,18 +182,6 @@ impl Fleet {
 }
 
 impl Derived {
-    pub(super) fn index_candidate(&mut self, rollout: &Rollout) {
-        if let Some(candidate) = &rollout.candidate {
-            self.candidates.insert_cow((candidate.hash, Arc::clone(&rollout.group)));
-        }
-    }
-
-    fn unindex_candidate(&mut self, rollout: &Rollout) {
-        if let Some(candidate) = &rollout.candidate {
-            self.candidates.remove_cow(&(candidate.hash, Arc::clone(&rollout.group)));
-        }
-    }
-
     pub(super) fn index_token(&mut self, token: &Token) {
         self.token_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
         if let Some(expires_at) = token.expires_at {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Health, PipelineSet};
+use super::{Course, Health, PipelineSet, Trial};
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
@@ -28,6 +28,8 @@ pub struct AgentRecord {
     pub health: Option<Health>,
     /// The state of the agent's remote configuration.
     pub config: ConfigState,
+    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 1 KiB.
+    pub course: Arc<Course>,
     /// SHA-256 of the reported effective configuration.
     pub effective: Option<BodyHash>,
     /// The agent's own hash of its components: opaque, at most 64 bytes.
@@ -63,6 +65,42 @@ impl AgentRecord {
     /// Returns how the last session ended; `None` while there is a session.
     pub fn released(&self) -> Option<Released> {
         self.released.as_deref().copied()
+    }
+
+    /// Returns the latest attempt to move the agent to another release.
+    pub fn trial(&self) -> Option<&Trial> {
+        self.course.trial.as_ref()
+    }
+
+    /// Returns `true` if the agent's last report of its health was bad.
+    pub fn is_unhealthy(&self) -> bool {
+        self.health.as_ref().is_some_and(|health| !health.healthy)
+    }
+
+    /// Returns `true` if the agent accepts remote configuration (OpAMP's capability `AcceptsRemoteConfig`).
+    pub fn accepts_config(&self) -> bool {
+        self.capabilities & 0x2 != 0
+    }
+
+    /// Returns `true` if the agent reports the status of its configuration (`ReportsRemoteConfig`).
+    pub fn reports_status(&self) -> bool {
+        self.capabilities & 0x1000 != 0
+    }
+
+    /// Returns the hash of the configuration that the agent reports as applied. If the agent cannot report it, returns
+    /// the last hash that was sent to the agent.
+    pub fn running_hash(&self) -> Option<ConfigHash> {
+        let config = &self.config;
+        if !self.reports_status() {
+            return config.sent_hash;
+        }
+        // A supervisor reports APPLIED even while its collector crashes with that configuration.
+        config.reported().filter(|hash| config.status == ConfigStatus::Applied && config.failed_hash != Some(*hash))
+    }
+
+    /// Returns `true` if the agent has confirmed the configuration with this hash.
+    pub fn runs(&self, hash: ConfigHash) -> bool {
+        self.running_hash() == Some(hash)
     }
 
     /// The stored names of custom capabilities.
@@ -164,7 +202,7 @@ pub enum ConfigStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigState {
     /// The last reported hash: opaque, at most 64 bytes.
-    pub reported_hash: Option<Vec<u8>>,
+    pub reported_hash: Option<Box<[u8]>>,
     /// The status reported for that hash.
     pub status: ConfigStatus,
     /// The hash of the last configuration that failed on this agent. It is not offered again, even if it is desired.
@@ -179,9 +217,9 @@ pub struct ConfigState {
 }
 
 impl ConfigState {
-    /// Returns `true` if `hash` is the hash that was last sent to the agent, or the one that the agent reports.
-    pub fn has_seen(&self, hash: ConfigHash) -> bool {
-        self.sent_hash == Some(hash) || self.reported_hash.as_deref() == Some(&hash.0)
+    /// Returns the reported hash, if it has the length of this server's hashes.
+    pub fn reported(&self) -> Option<ConfigHash> {
+        self.reported_hash.as_deref()?.try_into().ok().map(ConfigHash)
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::Synopsis;
-use crate::ids::ConfigHash;
+use super::{ReleaseRef, Synopsis};
+use crate::ids::{ConfigHash, ReleaseId};
 
 /// A named configuration with its versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,10 +20,11 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Returns a reference to one of the versions, with the hash of its stored files.
-    pub fn reference_to(&self, version: &Version) -> VersionRef {
+    /// Returns one of the versions as a release without variables.
+    pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
-        VersionRef { configuration: Arc::clone(&self.name), version: number, hash, synopsis }
+        let (id, configuration) = (ReleaseId::of(hash, hash), Arc::clone(&self.name));
+        ReleaseRef { id, configuration, version: number, template: hash, hash, synopsis }
     }
 }
 
@@ -72,17 +73,4 @@ pub struct BodyMeta {
     pub staged_at: WallTime,
     /// Log index of the first part. If there are too many unused uploads, the oldest are removed first.
     pub staged_index: u64,
-}
-
-/// A reference to a version.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct VersionRef {
-    /// The configuration.
-    pub configuration: Arc<str>,
-    /// The number.
-    pub version: u32,
-    /// The hash that agents are offered. It differs from that of the version if variables were replaced.
-    pub hash: ConfigHash,
-    /// The synopsis of the version.
-    pub synopsis: Synopsis,
 }

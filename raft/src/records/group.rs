@@ -1,11 +1,12 @@
-//! Groups: agents selected by labels, with a priority and an assigned configuration.
+//! Groups: agents selected by labels, with a priority, a plan and an assigned release.
 
 use std::sync::Arc;
 
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Rendering, Variables, VersionRef};
+use super::{ReleaseRef, StagedPlan, Variables};
+use crate::ids::{ReleaseId, RolloutId};
 use crate::selector::Selector;
 
 /// A group of agents.
@@ -20,15 +21,25 @@ pub struct Group {
     pub selector: Selector,
     /// The priority; higher values take precedence. The default is 0.
     pub priority: i32,
-    /// The configuration for the members. With `None` they are offered nothing, even if groups of lower priority
-    /// match.
-    pub assignment: Option<Assignment>,
-    /// How a new version is rolled out.
+    /// The plan of a group without `plan`.
     pub pace: Pace,
-    /// The values for the assigned version and for later assignments.
+    /// The standing plan, which has no start time.
+    pub plan: Option<Arc<StagedPlan>>,
+    /// The values for later releases.
     pub variables: Variables,
-    /// The renderings of the next, settled and previous versions. A version without variables has none.
-    pub renderings: Vec<Rendering>,
+    /// The release that an operator assigned last, even if it is in quarantine. With `None` the members are offered
+    /// nothing, even if groups of lower priority match.
+    pub assigned: Option<ReleaseRef>,
+    /// The release for members that no rollout has reached; `None` until a release has settled.
+    pub settled: Option<ReleaseRef>,
+    /// The release that was settled before. A revert returns to it, and clears it.
+    pub previous: Option<ReleaseRef>,
+    /// The release that an operator has reverted, rolled back or cancelled, unless another was assigned since.
+    pub withdrawn: Option<ReleaseId>,
+    /// Which members get the settled release without a rollout.
+    pub admission: Admission,
+    /// The latest rollout, open or not.
+    pub rollout: Option<RolloutId>,
     /// The log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
@@ -40,30 +51,31 @@ pub struct Group {
 }
 
 impl Group {
-    /// The version that an operator assigned last, even if it is in quarantine.
-    pub fn assigned(&self) -> Option<&VersionRef> {
-        let assignment = self.assignment.as_ref()?;
-        assignment.next.as_ref().or(assignment.settled.as_ref())
+    /// The assigned release, unless it is the settled one.
+    pub fn next(&self) -> Option<&ReleaseRef> {
+        self.assigned.as_ref().filter(|assigned| self.settled.as_ref().is_none_or(|settled| settled.id != assigned.id))
     }
 }
 
-/// The configuration assigned to a group. During a rollout there are two versions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Assignment {
-    /// The version for members that `next` has not reached; `None` until a version has settled.
-    pub settled: Option<VersionRef>,
-    /// The version that is being rolled out.
-    pub next: Option<VersionRef>,
-    /// Agents whose placement (a hash of the agent and the version) is below this value are offered `next`.
-    pub threshold: u64,
+/// Says which members of a group get its settled release without a rollout. The others keep what they run. Every
+/// release that settles admits all members again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Admission {
+    /// All members.
+    #[default]
+    All,
+    /// Only those that entered by themselves, because an edit of groups has moved others in.
+    Natives,
+    /// Like `Natives`, after a restore. An agent that runs a configuration which the backup does not know is no native.
+    Restored,
 }
 
-/// How a new version is rolled out to the members.
+/// The plan of a group that has no standing plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pace {
-    /// To ten agents first, then to twice as many each time they confirm.
+    /// To ten agents first, then to twice as many each time they work.
+    #[default]
     SlowStart,
     /// To all agents at once.
-    #[default]
     AllAtOnce,
 }

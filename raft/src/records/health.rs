@@ -12,9 +12,6 @@ use crate::ids::BodyHash;
 pub struct Health {
     /// Whether the agent is healthy.
     pub healthy: bool,
-    /// Whether the agent has been unhealthy since before its last offer, so that the offer is not the cause. Only
-    /// `apply` sets it.
-    pub precedes_offer: bool,
     /// The agent's status text, at most 512 bytes.
     pub status: Arc<str>,
     /// The agent's error text, at most 512 bytes.

@@ -9,6 +9,7 @@ mod browser_session;
 mod bulk;
 mod cluster_head;
 mod configuration;
+mod course;
 mod dispatch;
 mod downtime;
 mod enrollment;
@@ -27,13 +28,12 @@ mod member_note;
 mod node;
 mod peer;
 mod region;
+mod release;
 mod rollout;
 mod rollout_plan;
-mod rollout_record;
 mod silence;
 mod synopsis;
 mod token;
-mod variables;
 
 pub use agent::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, PackageAggregate,
@@ -43,11 +43,12 @@ pub use audit::{AuditHead, AuditRecord};
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use cluster_head::ClusterHead;
-pub use configuration::{BodyMeta, Configuration, FileMeta, Version, VersionRef};
+pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
+pub use course::{BadHealth, Course, Failure, Trial};
 pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken};
-pub use group::{Assignment, Group, Pace};
+pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::Health;
 pub use idempotency::IdempotencyRow;
@@ -62,12 +63,12 @@ pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
-pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
-pub use rollout_record::{
-    OpenedStage, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
+pub use release::{Quarantined, Quarantines, Release, ReleaseRef, Variables};
+pub use rollout::{
+    Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
+    StageProgress, StageState,
 };
+pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
 pub use token::{Role, Token};
-pub use variables::{Rendering, Variables};

@@ -48,4 +48,6 @@ pub struct FleetMeta {
     pub founded_at: WallTime,
     /// The key of the hashes of configurations.
     pub hash_key: HashKey,
+    /// The log index of the last change of a group by an operator.
+    pub last_change: u64,
 }

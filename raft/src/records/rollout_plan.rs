@@ -109,6 +109,17 @@ impl PerGate {
             Gate::Disconnected => self.disconnected,
         }
     }
+
+    /// Builds the numbers from a function of the gate.
+    pub fn from_fn(number: impl Fn(Gate) -> u32) -> Self {
+        let [failed, unhealthy, disconnected] = Gate::ALL.map(number);
+        Self { failed, unhealthy, disconnected }
+    }
+
+    /// The sum of the numbers.
+    pub fn total(self) -> u32 {
+        self.failed.saturating_add(self.unhealthy).saturating_add(self.disconnected)
+    }
 }
 
 /// The limits of a plan's gates.

@@ -95,7 +95,7 @@ async fn update_gauges(api: &Api) {
 
 fn set_rollout_gauges(fleet: &Fleet) {
     let mut counts = BTreeMap::from_iter(RolloutState::ALL.iter().map(|state| (state.clone(), 0_u32)));
-    for record in fleet.rollout_records(None) {
+    for record in fleet.rollouts(None) {
         *counts.entry(phase::state(fleet, record)).or_default() += 1;
     }
     for (state, count) in counts {

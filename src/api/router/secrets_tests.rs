@@ -92,7 +92,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
 /// Replaces the parameters of an OpenAPI path with values that exist in the fixture.
 fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
-    let rollout = view.fleet.rollout_records(None).next();
+    let rollout = view.fleet.rollouts(None).next();
     let rollout = rollout.unwrap().id.to_string();
     let id = if path.contains("dispatches") {
         "1"

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{RolloutRecord, Stage};
+use ampora_raft::records::{Rollout, Stage};
 use ampora_rest::changes::WouldChange;
 use ampora_rest::rollout_plans::StageAdvance;
 use ampora_rest::rollouts::{RolloutPreview, StageExample, StagePreview};
@@ -22,7 +22,7 @@ const UIDS_MAX: usize = 1_000;
 const EXAMPLES_MAX: usize = 10;
 
 /// Previews the rollout `record`, which a dry run has started in `fleet`.
-pub async fn of(fleet: &Fleet, record: &RolloutRecord, would_change: WouldChange) -> RolloutPreview {
+pub async fn of(fleet: &Fleet, record: &Rollout, would_change: WouldChange) -> RolloutPreview {
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
     let mut coverage = Coverage::default();
     visit_members(fleet, &record.group, |agent| {

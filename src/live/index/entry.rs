@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
-use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
+use ampora_raft::records::{AgentRecord, Group, ReleaseRef, Role};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::WallTime;
 
@@ -45,7 +45,7 @@ const _: () = assert!(size_of::<IndexedAgent>() <= 144);
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Assignment {
     pub group: Option<Arc<str>>,
-    pub desired: Option<VersionRef>,
+    pub desired: Option<ReleaseRef>,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
 }

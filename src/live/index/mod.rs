@@ -146,7 +146,7 @@ impl AgentIndex {
             changes.assignments.insert(name);
         }
         for id in self.fleet.changed_rollouts(old) {
-            match (old.rollout_record(id), self.fleet.rollout_record(id)) {
+            match (old.rollout(id), self.fleet.rollout(id)) {
                 (Some(before), Some(after)) if before.state == after.state => {}
                 (_, Some(rollout)) => {
                     let latest = self.rollouts.get_or_insert_cow(Arc::clone(&rollout.group), || id);

@@ -78,7 +78,7 @@ fn version() -> Arc<Version> {
 }
 
 fn group(pace: Pace) -> Arc<Group> {
-    let reference = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2), synopsis: synopsis() };
+    let reference = |version| ReleaseRef { configuration: "conf".into(), version, hash: hash(2), synopsis: synopsis() };
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
@@ -300,7 +300,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::LogProgress,
         RowKey::Silence(uid(8)),
         RowKey::Regions,
-        RowKey::RolloutRecord(RolloutId(264)),
+        RowKey::Rollout(RolloutId(264)),
     ];
     let mut names = Vec::new();
     for key in keys {

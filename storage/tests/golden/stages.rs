@@ -57,7 +57,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    let Row::RolloutRecord(base) = super::rows::rollouts::records_and_outcomes().remove(0) else {
+    let Row::Rollout(base) = super::rows::rollouts::records_and_outcomes().remove(0) else {
         panic!("the first sample is a rollout");
     };
     let states = [
@@ -79,7 +79,7 @@ pub(crate) fn rows() -> Vec<Row> {
         counted_agents: vec![(InstanceUid::max(), Gate::Unhealthy)],
     });
     let records = Gate::ALL.map(|gate| {
-        Row::RolloutRecord(Arc::new(RolloutRecord {
+        Row::Rollout(Arc::new(Rollout {
             plan: RolloutPlan::Staged(plan(GateAction::Pause)),
             stages: stages.to_vec(),
             held_until: Some(WallTime::from_ms(80_000)),

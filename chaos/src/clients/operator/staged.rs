@@ -45,7 +45,7 @@ pub(crate) async fn roll_out(clients: Clients, rng: Rng, started: oneshot::Sende
         bail!("the staged rollout did not start: {outcome:?}");
     };
     started.send(()).ok();
-    while oracle.fleet().rollout_record(record.id).is_some_and(|record| record.stages.is_empty()) {
+    while oracle.fleet().rollout(record.id).is_some_and(|record| record.stages.is_empty()) {
         tokio::time::sleep(RETRY_DELAY).await;
     }
 

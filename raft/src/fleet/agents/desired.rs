@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::fleet::Fleet;
-use crate::ids::{BodyHash, ConfigHash, InstanceUid};
+use crate::ids::{BodyHash, ConfigHash, InstanceUid, ReleaseId, RolloutId};
 use crate::mutants::{self, Mutant};
-use crate::records::{AgentKind, AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
+use crate::records::{Admission, AgentKind, AgentRecord, Group, ReleaseRef, Rollout, RolloutState, Trial};
 
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
 const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
@@ -19,24 +19,37 @@ const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
     ]),
 ];
 
-/// The threshold that covers only the first batch of a rollout.
-pub const FIRST_BATCH_THRESHOLD: u64 = 1;
-
-/// The group of an agent, and the version that it should run.
+/// The group of an agent, and the release that it should run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Desired {
     /// The group that the agent belongs to.
     pub group: Option<Arc<Group>>,
-    /// The desired version; `None` if nothing is to be offered.
-    pub version: Option<VersionRef>,
+    /// The desired release; `None` if nothing is to be offered.
+    pub version: Option<ReleaseRef>,
+    /// The reason for that release.
+    pub basis: Basis,
+    /// Whether the agent would get its group's release, but that has failed on the agent.
+    pub has_failed: bool,
+}
+
+/// The reason why an agent should run a release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Basis {
+    /// The agent has the release already, or returns to it. Its group gives it nothing at present.
+    #[default]
+    Kept,
+    /// The release has settled in its group, and is no longer watched.
+    Settled,
+    /// This rollout has reached the agent.
+    Rollout(RolloutId),
 }
 
 impl Fleet {
-    /// Returns the group of an agent, and the version that the group assigns to it.
+    /// Returns the group of an agent, and the release that it should run.
     ///
     /// The agent belongs to the matching group with the highest priority. In a tie, a group with conditions
     /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
-    /// assignment, the agent gets nothing from other groups. The version is always one that the agent
+    /// assignment, the agent gets nothing from other groups. The release is always one that the agent
     /// [can run](AgentRecord::can_run). Every offer comes from this function.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
@@ -49,101 +62,113 @@ impl Fleet {
 
     /// Like [`Fleet::desired`], for a caller that already knows the agent's group.
     pub fn desired_in(&self, group: Option<Arc<Group>>, agent: &AgentRecord) -> Desired {
-        let assignment = group.as_ref().and_then(|group| group.assignment.as_ref());
-        let version = assignment
-            .and_then(|assignment| self.choose_version(group.as_deref()?, assignment, agent))
-            .or_else(|| self.version_if_unconfigured(group.as_deref()?, agent))
-            .cloned();
-        Desired { group, version }
-    }
-
-    /// Returns the [target version](Self::target_version) of a group for one of its members, unless the member cannot
-    /// run it.
-    pub fn target_version_for<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
-        self.target_version(group).filter(|version| agent.can_run(version))
-    }
-
-    /// Returns an agent's position in a group's rollout of a version: 0 if the agent is in the first batch or in an
-    /// opened stage, and its [`placement`] otherwise.
-    pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
-        let uid = agent.uid;
-        let rollout = self.open_rollout_to(group, hash);
-        if rollout
-            .is_some_and(|rollout| rollout.first_batch.binary_search(&uid).is_ok() || rollout.stage_of(agent).is_some())
-        {
-            0
-        } else {
-            placement(uid, hash).max(FIRST_BATCH_THRESHOLD)
+        if agent.course.is_unverified {
+            return Desired { group, ..Desired::default() };
         }
-    }
-
-    /// Returns the version being rolled out if the agent has no configuration yet. Such an agent does not wait for the
-    /// rollout, because it has no working configuration to lose. It keeps the version once it has received it.
-    fn version_if_unconfigured<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
-        let assignment = group.assignment.as_ref()?;
-        let next = assignment.next.as_ref().filter(|next| agent.can_run(next))?;
-        let has_no_effective_config = agent.effective.is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
-        let is_unconfigured = agent.config.reported_hash.is_none() && has_no_effective_config;
-        let is_offered = agent.config.has_seen(next.hash) || is_unconfigured && !self.are_offers_stopped(&group.name);
-        (is_offered && !self.is_next_quarantined(group)).then_some(next)
-    }
-
-    /// Returns the next version for agents below the threshold, and the settled one for others.
-    ///
-    /// While offers are stopped, only agents that were already sent the next version get it. The threshold is 0 while
-    /// the next version is in quarantine.
-    fn choose_version<'a>(
-        &self,
-        group: &Group,
-        assignment: &'a Assignment,
-        agent: &AgentRecord,
-    ) -> Option<&'a VersionRef> {
-        let next = assignment.next.as_ref().filter(|next| agent.can_run(next));
-        let next_if_reached = next.filter(|next| {
-            let is_covered = || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
-            if agent.config.has_seen(next.hash) {
-                self.keeps_sent_version(group) || is_covered()
-            } else {
-                !self.are_offers_stopped(&group.name) && is_covered()
+        let given = group.as_deref().and_then(|group| self.given_by(group, agent));
+        let has_failed = given.is_some_and(|(release, basis)| self.has_failed_with(agent, release.id, basis));
+        let (version, basis) = match given {
+            Some((release, basis)) if !has_failed => (Some(release), basis),
+            Some((release, basis)) => {
+                let settled = group.as_deref().and_then(|group| admitted_release(group, agent));
+                let way_back = self.kept_release(agent).or(settled).filter(|way_back| way_back.id != release.id);
+                way_back.map_or((Some(release), basis), |way_back| (Some(way_back), Basis::Kept))
             }
-        });
-        next_if_reached.or_else(|| {
-            // The settled version would delete the collectors that the next one has added.
-            let may_run_next = next.is_some() && is_restarted_bridge(agent) && !self.is_next_quarantined(group);
-            assignment.settled.as_ref().filter(|settled| !may_run_next && agent.can_run(settled))
+            None => {
+                // An agent that no group gives anything is left alone, unless it must give a release up.
+                let is_managed =
+                    group.as_deref().and_then(|it| it.assigned.as_ref()).is_some_and(|it| agent.can_run(it));
+                let must_return = agent.trial().is_some_and(|trial| self.is_given_up(trial));
+                (self.kept_release(agent).filter(|_| is_managed || must_return), Basis::Kept)
+            }
+        };
+        Desired { version: version.cloned(), group, basis, has_failed }
+    }
+
+    /// Returns the release that a group gives one of its members now.
+    fn given_by<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<(&'a ReleaseRef, Basis)> {
+        let open = self.open_rollout(&group.name).filter(|open| open.is_active());
+        if let Some(open) = open.filter(|open| open.is_under_way() && agent.can_run(&open.to)) {
+            let may_offer =
+                open.may_offer() || open.state == RolloutState::Paused && mutants::is_active(Mutant::PauseIgnored);
+            // An agent without a configuration has nothing to lose, so it does not wait for a group's first release.
+            let is_covered = || open.stage_of(agent).is_some() || group.settled.is_none() && agent.is_unconfigured();
+            if agent.trial().is_some_and(|trial| open.has_made(trial)) || may_offer && is_covered() {
+                // The release may have been assigned under another name since the start.
+                let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
+                return Some((release.unwrap_or(&open.to), Basis::Rollout(open.id)));
+            }
+            // The settled release would delete the collectors that the new one has added.
+            if is_restarted_bridge(agent) {
+                return None;
+            }
+        }
+        if mutants::is_active(Mutant::RollbackKeepsSent)
+            && let Some(quarantine) = self.assigned_quarantine(group)
+            && agent.course.release == Some(quarantine.release.id)
+        {
+            return Some((&quarantine.release, Basis::Settled));
+        }
+        let watching = open.filter(|open| open.settled_at.is_some());
+        Some((admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
+    }
+
+    /// Returns `true` if the agent's trial of this release has failed. Only a new rollout tries again.
+    fn has_failed_with(&self, agent: &AgentRecord, release: ReleaseId, basis: Basis) -> bool {
+        agent.trial().is_some_and(|trial| {
+            let is_retried = matches!(basis, Basis::Rollout(id) if trial.rollout != Some(id));
+            trial.release == release && trial.failure.is_some() && !is_retried
         })
     }
 
-    /// Returns `true` if agents that were sent the next version keep it, even if the rollout does not cover them.
-    ///
-    /// The version itself may change an agent's labels so that the agent leaves its stage. An agent may also have
-    /// received the version from an earlier rollout that this one replaced.
-    fn keeps_sent_version(&self, group: &Group) -> bool {
-        let is_quarantined = self.is_next_quarantined(group);
-        if is_quarantined && mutants::is_active(Mutant::RollbackKeepsSent) {
-            return true;
-        }
-        !is_quarantined
-            && self.open_rollout(&group.name).is_some_and(|open| open.inherits_offers || !open.stages.is_empty())
+    /// Returns the release that the agent has, or its way back if it must give that release up.
+    fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
+        let given_up = agent.trial().filter(|it| agent.course.release == Some(it.release) && self.is_given_up(it));
+        let release = self.release(given_up.map_or(agent.course.release, |trial| trial.way_back)?)?;
+        Some(&release.reference).filter(|release| agent.can_run(release))
+    }
+
+    /// Returns `true` if the trial has failed, or its rollout has been withdrawn.
+    pub fn is_given_up(&self, trial: &Trial) -> bool {
+        trial.failure.is_some() || self.rollout_of(trial).is_some_and(|rollout| rollout.is_withdrawn())
     }
 }
 
-/// Returns `true` for a bridge that has collectors of an unknown version. A bridge has a new UID at each start.
+/// Returns the settled release of a group, unless the member must wait for a rollout or cannot run the release.
+fn admitted_release<'a>(group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
+    let settled = group.settled.as_ref().filter(|settled| agent.can_run(settled))?;
+    let course = &agent.course;
+    let is_admitted = group.admission == Admission::All
+        || course.is_native && course.group.as_ref() == Some(&group.name)
+        || agent.is_unconfigured();
+    is_admitted.then_some(settled)
+}
+
+/// Returns `true` for a bridge that may have collectors of an unknown release. A bridge has a new UID at each start.
 fn is_restarted_bridge(agent: &AgentRecord) -> bool {
     agent.config.reported_hash.is_none()
         && agent.config.sent_hash.is_none()
-        && agent.effective.is_some_and(|body| !EMPTY_CONFIG_HASHES.contains(&body))
+        && agent.effective.is_none_or(|body| !EMPTY_CONFIG_HASHES.contains(&body))
         && agent.description.kind() == AgentKind::Bridge
 }
 
-impl RolloutRecord {
+impl AgentRecord {
+    /// Returns `true` if the agent has no configuration at all, and so has nothing to lose.
+    pub fn is_unconfigured(&self) -> bool {
+        let has_files = self.effective.is_some_and(|body| !EMPTY_CONFIG_HASHES.contains(&body));
+        self.config.reported_hash.is_none() && self.course.release.is_none() && !has_files
+    }
+}
+
+impl Rollout {
     /// Returns the index of the first opened stage that covers `agent`, which must be a member of the group.
     pub fn stage_of(&self, agent: &AgentRecord) -> Option<usize> {
-        let mut stages = self.staged_plan()?.stages.iter().zip(&self.stages);
         let placement = placement(agent.uid, self.to.hash);
-        stages.position(|(stage, opened)| match stage.selector() {
-            Some(selector) => selector.matches(agent) || mutants::is_active(Mutant::StageLeaks),
-            None => placement < opened.threshold || opened.named.contains(&agent.uid),
+        self.stages.iter().enumerate().position(|(index, stage)| {
+            match self.planned_stage(index).and_then(|planned| planned.selector()) {
+                Some(selector) => selector.matches(agent) || mutants::is_active(Mutant::StageLeaks),
+                None => placement < stage.threshold || stage.named.binary_search(&agent.uid).is_ok(),
+            }
         })
     }
 }

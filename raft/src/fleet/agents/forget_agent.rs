@@ -74,7 +74,7 @@ impl Fleet {
             return false;
         }
         self.remove_agent(cx, uid);
-        cx.effect(Effect::AgentChanged { uid, may_change_group: true });
+        cx.effect(Effect::AgentChanged { uid, may_change_desired: true });
         true
     }
 }

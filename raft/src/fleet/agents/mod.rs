@@ -7,4 +7,4 @@ pub(crate) mod note_read;
 pub(crate) mod note_silence;
 pub(super) mod postings;
 pub(super) mod search;
-pub(crate) mod set_labels;
+mod trials;

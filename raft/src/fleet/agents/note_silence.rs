@@ -48,7 +48,7 @@ impl Command for NoteSilence {
                 SilenceNote::Ended(fence) if recorded_fence == Some(fence) => fleet.silences.remove(cx, &uid),
                 SilenceNote::Silent(_) | SilenceNote::Ended(_) => continue,
             };
-            cx.effect(Effect::AgentChanged { uid, may_change_group: false });
+            cx.effect(Effect::AgentChanged { uid, may_change_desired: false });
         }
         Ok(())
     }

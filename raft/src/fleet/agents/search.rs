@@ -172,6 +172,7 @@ impl SearchPlan {
 impl Derived {
     /// Updates the indices after an agent changed. `old` is `None` if it was added; `new` is `None` if it was removed.
     pub(in crate::fleet) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
+        self.index_course(old, new);
         let uid_if_undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());
             record.map(|record| record.uid)

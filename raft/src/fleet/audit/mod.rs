@@ -25,7 +25,7 @@ use super::limits::AUDIT_RECORDS_MAX;
 use crate::records::{AuditHead, AuditRecord};
 
 /// A change as reported by the function that applies a proposal.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct AuditedChange {
     pub(super) action: &'static str,
     pub(super) target: Arc<str>,

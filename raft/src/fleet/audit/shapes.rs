@@ -5,15 +5,19 @@
 use std::sync::Arc;
 
 use super::Json;
+use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Assignment, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Role, Selection, Target, Token, Version,
-    VersionRef,
+    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, ReleaseRef, Role, Selection, StageScope, StagedPlan,
+    Target, Token, Version,
 };
 
 impl From<&Group> for Json {
     fn from(group: &Group) -> Self {
+        let [next, settled] = [group.next(), group.settled.as_ref()].map(Self::or_null);
+        let assignment = group.assigned.as_ref().map(|_| Self::object([("next", next), ("settled", settled)]));
         Self::object([
-            ("assignment", Self::or_null(group.assignment.as_ref())),
+            ("assignment", Self::or_null(assignment)),
+            ("plan", Self::or_null(group.plan.as_deref())),
             ("pace", Self::from(pace_name(group.pace))),
             ("priority", Self::from(group.priority)),
             ("revision", Self::from(group.revision)),
@@ -37,17 +41,22 @@ fn pace_name(pace: Pace) -> &'static str {
     }
 }
 
-impl From<&Assignment> for Json {
-    fn from(assignment: &Assignment) -> Self {
-        Self::object([
-            ("next", Self::or_null(assignment.next.as_ref())),
-            ("settled", Self::or_null(assignment.settled.as_ref())),
-        ])
+/// Shows the stages in words, and the hash of the whole plan, so that any change of it shows.
+impl From<&StagedPlan> for Json {
+    fn from(plan: &StagedPlan) -> Self {
+        let stages = plan.stages.iter().map(|stage| match &stage.scope {
+            StageScope::Selector(selector) => selector.source.to_string(),
+            StageScope::Percent(percent) => format!("{percent} %"),
+        });
+        let stages = Self::Text(stages.collect::<Vec<_>>().join(", then "));
+        let mut bytes = Vec::new();
+        serialize(plan, &mut bytes);
+        Self::object([("digest", Self::hashed(&bytes)), ("stages", stages)])
     }
 }
 
-impl From<&VersionRef> for Json {
-    fn from(version: &VersionRef) -> Self {
+impl From<&ReleaseRef> for Json {
+    fn from(version: &ReleaseRef) -> Self {
         Self::object([
             ("configuration", Self::from(&version.configuration)),
             ("hash", Self::text(version.hash)),

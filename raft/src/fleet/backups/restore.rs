@@ -6,6 +6,7 @@
 //! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
 //! - All sessions become invalid, and every agent is asked for its full state.
 //! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
+//! - Open rollouts are paused, and agents that have moved on to another configuration keep it.
 //! - Invitations are removed, and so are the rows of the tables that are declared with `on_restore: clear`.
 
 use std::sync::Arc;
@@ -86,7 +87,6 @@ impl Fleet {
         let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", to_json(self.meta.lineage))]);
         let after = Json::object([("lineage", to_json(restore.lineage))]);
-        cx.audit(action, &restore.source, before, after);
         self.start_lineage(restore.lineage);
         self.end_node_epochs(&mut cx);
         reset(self, &mut cx);
@@ -94,6 +94,8 @@ impl Fleet {
         self.end_invitations(&mut cx);
         self.end_agent_sessions(&mut cx, restore.backup_at);
         self.end_uncertain_deliveries(&mut cx);
+        self.hold_after_restore(&mut cx);
+        cx.audit(action, &restore.source, before, after);
         self.append_audit_record(&mut cx);
         cx.finish(Outcome::Done)
     }
@@ -147,6 +149,10 @@ impl Fleet {
                 agent.released = Some(Box::new(owner_died));
             } else if let Some(released) = &mut agent.released {
                 released.last_sequence = None;
+            }
+            self.time_health(cx.fleet_time, &mut agent, false);
+            if agent.reports_status() {
+                Arc::make_mut(&mut agent.course).is_unverified = true;
             }
             self.put_agent(cx, agent);
         }

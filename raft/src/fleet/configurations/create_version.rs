@@ -43,6 +43,13 @@ impl Command for CreateVersion {
     type Output = StoredVersion;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredVersion, Rejection> {
+        self.create(fleet, cx)
+    }
+}
+
+impl CreateVersion {
+    /// Creates the version, on its own or as an edit of a change.
+    pub(in crate::fleet) fn create(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredVersion, Rejection> {
         let current = fleet.configurations.get(&self.configuration).map_or(0, |stored| stored.newest);
         if let Some(expected) = self.after.filter(|expected| *expected != current) {
             return Err(Rejection::RevisionMismatch { current: current.into(), expected: expected.into() });

@@ -29,7 +29,9 @@ impl Command for DeleteConfiguration {
         let name = &self.name;
         let stored = fleet.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        if let Some(group) = fleet.first_group_using(name) {
+        if let Some(group) =
+            stored.versions.iter().find_map(|it| fleet.group_needing(&stored.reference_to(it))).cloned()
+        {
             return Err(Rejection::ConfigurationInUse { configuration: Arc::clone(name), group });
         }
         let before = Json::object([
@@ -55,18 +57,5 @@ impl Command for DeleteConfiguration {
             fleet.remove_configuration(cx, name);
         }
         Ok(Removal { count: u32::try_from(count).unwrap_or(u32::MAX), more })
-    }
-}
-
-impl Fleet {
-    /// Returns the first group that uses a version of the configuration.
-    fn first_group_using(&self, name: &str) -> Option<Arc<str>> {
-        let mut groups = self.groups(None);
-        let found = groups.find(|group| {
-            let assignment = group.assignment.iter();
-            let mut versions = assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
-            versions.any(|version| *version.configuration == *name)
-        });
-        found.map(|group| Arc::clone(&group.name))
     }
 }

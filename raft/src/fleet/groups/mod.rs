@@ -1,7 +1,5 @@
-//! Groups: sets of agents that a selector chooses, with an assigned configuration and variables.
+//! Groups: sets of agents that a selector chooses, with their releases and quarantines. `changes` edits them.
 
-pub(crate) mod delete_group;
 pub(super) mod group_index;
-pub(crate) mod put_group;
-pub(crate) mod revert_group;
-pub(super) mod variables;
+mod quarantines;
+pub(super) mod releases;

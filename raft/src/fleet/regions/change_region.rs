@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::{Fleet, limit_reached};
-use crate::ids::RolloutId;
-use crate::outcome::{Outcome, RegionRejection, Rejection};
-use crate::proposal::{Command, ProposerKind, RolloutCommand, StartRollout};
+use crate::outcome::{RegionRejection, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{Invitation, Region, Regions, Roster};
 
 /// Changes the link to another cluster.
@@ -42,10 +41,6 @@ pub enum RegionStep {
     UpdateInvited(Roster),
     /// Records that an operator sends this version of a configuration, with its secrets, to a region.
     SendVersion(Arc<str>, u32),
-    /// Starts a rollout for an invited cluster.
-    StartRollout(Box<StartRollout>),
-    /// Applies a command to a rollout that an invited cluster controls.
-    SteerRollout(RolloutId, RolloutCommand),
 }
 
 impl RegionStep {
@@ -55,9 +50,7 @@ impl RegionStep {
             Self::Invite(invitation) => invitation.roster.as_ref(),
             Self::Add(region) => Some(&region.roster),
             Self::Accept(_, roster) | Self::UpdateRegion(roster) | Self::UpdateInvited(roster) => Some(roster),
-            Self::Revoke | Self::Remove | Self::SendVersion(..) | Self::StartRollout(_) | Self::SteerRollout(..) => {
-                None
-            }
+            Self::Revoke | Self::Remove | Self::SendVersion(..) => None,
         }
     }
 
@@ -70,21 +63,15 @@ impl RegionStep {
 impl Command for ChangeRegion {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
     const LEVEL: u16 = 1;
-    type Output = Outcome;
+    type Output = ();
 
     fn proposer(&self) -> ProposerKind {
         if self.step.is_roster_update() { ProposerKind::System } else { ProposerKind::Operator }
     }
 
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         for name in self.own_name.iter().chain([&self.name]) {
             check_length(name, Regions::NAME_BYTES_MAX, "name of a cluster")?;
-        }
-        if let RegionStep::StartRollout(start) = &self.step {
-            return fleet.start_invited_rollout(cx, &self.name, start).map(Outcome::Rollout);
-        }
-        if let RegionStep::SteerRollout(id, to) = self.step {
-            return fleet.steer_invited_rollout(cx, &self.name, id, to).map(Outcome::Rollout);
         }
         if let Some(roster) = self.step.roster() {
             if !roster.is_valid() {
@@ -108,7 +95,7 @@ impl Command for ChangeRegion {
             cx.audit("region.revoke", &self.name, Json::from(&before), Json::Null);
         }
         fleet.regions.set(cx, regions);
-        Ok(Outcome::Done)
+        Ok(())
     }
 }
 
@@ -121,7 +108,9 @@ impl Fleet {
     /// Ends all invitations after a restore, because they may have been used or revoked since the backup.
     pub(in crate::fleet) fn end_invitations(&mut self, cx: &mut Context<'_>) {
         let mut regions = Regions::clone(&self.regions);
-        regions.invitations.clear();
+        for invitation in std::mem::take(&mut regions.invitations).values() {
+            self.cancel_invited_rollouts(cx, invitation);
+        }
         regions.name.take_if(|_| regions.added.is_empty());
         self.regions.set(cx, regions);
     }
@@ -149,7 +138,6 @@ impl Regions {
                 accept_invitation(cx, name, invitation.ok_or_else(no_invitation)?, roster)?;
             }
             RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(no_invitation)?),
-            RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
             RegionStep::Add(region) => {
                 let mut added = self.added.iter();
                 let conflict =

@@ -1,4 +1,3 @@
 //! Regions: the links to other clusters, and the rollouts that those clusters start here.
 
 pub(crate) mod change_region;
-mod invited_rollouts;

@@ -62,7 +62,7 @@ impl Fleet {
         }));
         let uid = agent.uid;
         self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged { uid, may_change_group: false });
+        cx.effect(Effect::AgentChanged { uid, may_change_desired: false });
     }
 }
 

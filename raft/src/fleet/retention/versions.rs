@@ -51,24 +51,20 @@ impl Fleet {
 
     /// Returns the version numbers that can be removed from a configuration.
     ///
-    /// A version can be removed if it is not among the newest, is not assigned to any group, and is not the version
+    /// A version can be removed if it is not among the newest, is not needed by any group, and is not the version
     /// that a group would revert to.
     pub fn removable_versions(&self, configuration: &Configuration) -> BTreeSet<u32> {
         let versions = &configuration.versions;
         let excess = versions.len().saturating_sub(VERSIONS_KEPT);
         let old = versions.iter().take(excess).map(|version| version.number);
         let mut removable: BTreeSet<u32> = old.collect();
-        if removable.is_empty() {
-            return removable;
-        }
-        for group in self.groups(None) {
-            let assigned =
-                group.assignment.iter().flat_map(|assignment| assignment.settled.iter().chain(&assignment.next));
-            let rollout = self.rollouts.get(&group.name);
-            let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
-            let referenced = assigned.chain(previous);
-            for version in referenced.filter(|version| version.configuration == configuration.name) {
-                removable.remove(&version.version);
+        for version in versions.iter().take(excess) {
+            let release = configuration.reference_to(version);
+            let mut previous = self.groups(None).filter_map(|group| group.previous.as_ref());
+            let is_previous =
+                previous.any(|it| it.configuration == release.configuration && it.version == release.version);
+            if is_previous || self.group_needing(&release).is_some() {
+                removable.remove(&version.number);
             }
         }
         removable

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId};
 
 /// A field of a row key.
 pub(super) trait Key: Sized {
@@ -44,6 +44,8 @@ macro_rules! fixed_size {
 fixed_size! {
     u16: u16::to_be_bytes, u16::from_be_bytes;
     u64: u64::to_be_bytes, u64::from_be_bytes;
+    u128: u128::to_be_bytes, u128::from_be_bytes;
+    ReleaseId: |Self(id)| id, Self;
     InstanceUid: InstanceUid::into_bytes, InstanceUid::from_bytes;
     ConfigHash: |Self(hash)| hash, Self;
     NodeId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));

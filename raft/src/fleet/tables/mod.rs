@@ -12,7 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::containers::{Keyless, OnDisk, Required, Single, Table};
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId};
+use crate::proposal::StageEdits;
 use crate::records::*;
 
 declare::tables! {
@@ -29,7 +30,7 @@ declare::tables! {
     /// A part of a body.
     5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
     /// A group with its variables.
-    6 groups: Table<Group> as Group(name: Arc<str>), parts: 15, user_data: "groups";
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 9, user_data: "groups";
     /// A dispatch.
     7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9, user_data: "dispatches";
     /// The delivery of a dispatch to one agent.
@@ -46,8 +47,8 @@ declare::tables! {
     13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2, user_data: "enrollment tokens";
     /// The enrollment of an agent.
     14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
-    /// The rollout state of a group.
-    15 rollouts: Table<Rollout> as Rollout(group: Arc<str>), parts: 9;
+    /// The quarantined releases of a group.
+    15 quarantines: Table<Quarantines> as Quarantines(group: Arc<str>), parts: 4;
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
     /// The liveness lease of a node.
@@ -66,8 +67,8 @@ declare::tables! {
     23 member_notes: Keyless<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
     /// The log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
-    /// The record of one rollout.
-    25 rollout_records: Table<RolloutRecord> as RolloutRecord(id: RolloutId), parts: 3;
+    /// A rollout.
+    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 9;
     /// The browser sessions of an API token. Their users may have signed out since a backup was taken.
     26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
     /// The silence of a connected agent.
@@ -76,6 +77,10 @@ declare::tables! {
     28 regions: Single<Regions> as Regions, parts: 40, user_data: "regions";
     /// The last scheduled backup.
     29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
+    /// A release.
+    30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 3;
+    /// A part of a change that has not taken effect.
+    31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
 }
 
 /// Describes the rows of one table.

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::DeleteGroup;
-use crate::records::{Assignment, Synopsis, VersionRef};
+use crate::records::{Assignment, ReleaseRef, Synopsis};
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).unwrap());
@@ -89,7 +89,7 @@ fn omitted_fields_of_a_group_keep_their_values() {
 
 #[test]
 fn raising_the_threshold_moves_more_agents_to_the_next_version() {
-    let version = |n: u8| VersionRef {
+    let version = |n: u8| ReleaseRef {
         configuration: "c".into(),
         version: u32::from(n),
         hash: hash(n),

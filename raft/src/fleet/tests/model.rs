@@ -91,7 +91,7 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     let other_count = match entry.proposal.inner() {
         Proposal::NoteRollouts(_) => {
             let open = before.open_rollouts();
-            let records = open.filter_map(|open| after.rollout_record(open.id));
+            let records = open.filter_map(|open| after.rollout(open.id));
             records.filter(|record| !record.is_open()).count()
         }
         Proposal::Tick(_) => {
@@ -250,12 +250,12 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
         let effect = Effect::RolloutChanged { rollout };
         applied.effects.contains(&effect)
     };
-    for record in after.rollout_records(None) {
-        assert!(before.rollout_record(record.id) == Some(record) || has_effect(record.id));
+    for record in after.rollouts(None) {
+        assert!(before.rollout(record.id) == Some(record) || has_effect(record.id));
     }
     for record in after.open_rollouts() {
         let group = after.group(&record.group).unwrap();
-        let target_hash = after.target_version(group).map(|version| version.hash);
+        let target_hash = after.target_release(group).map(|version| version.hash);
         let is_rolling_back = record.state == crate::records::RolloutState::RollingBack;
         assert_eq!(target_hash == Some(record.to.hash), !is_rolling_back, "{record:?}");
     }

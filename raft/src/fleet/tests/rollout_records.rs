@@ -12,16 +12,16 @@ use crate::proposal::{
     DeleteConfiguration, DeleteGroup, LiftQuarantine, NoteRollouts, RolloutCommand, RolloutMove, RolloutNote,
     SteerRollout,
 };
-use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
+use crate::records::{ConfigStatus, Pace, Rollout, RolloutCounts, RolloutPlan, RolloutState};
 
-fn newest_record(log: &Log) -> RolloutRecord {
-    let mut records = log.fleet.rollout_records(None);
+fn newest_record(log: &Log) -> Rollout {
+    let mut records = log.fleet.rollouts(None);
     (**records.next().unwrap()).clone()
 }
 
 /// Returns the states of the recorded rollouts, newest first, except for the one that `settled_log` has completed.
 fn states(log: &Log) -> Vec<RolloutState> {
-    let records = log.fleet.rollout_records(None);
+    let records = log.fleet.rollouts(None);
     records.filter(|record| record.from.is_some() || record.to.version != 1).map(|record| record.state).collect()
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport};
+use ampora_raft::records::{AgentRecord, Candidate, ReleaseReason, Rollout, Session, Transport};
 use ampora_time::{FleetTime, WallTime};
 use ampora_view::confirmed::{is_confirmed, takes_part};
 
@@ -104,7 +104,7 @@ fn add_member(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &A
 }
 
 /// Returns a member's progress in an open rollout, whose version may no longer be a candidate.
-fn member_progress(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now: FleetTime) -> MemberProgress {
+fn member_progress(fleet: &Fleet, open: &Rollout, record: &AgentRecord, now: FleetTime) -> MemberProgress {
     let hash = open.to.hash;
     let rollout = fleet.rollout(&open.group);
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
@@ -190,7 +190,7 @@ fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
     candidate: &Candidate,
-    open: Option<&RolloutRecord>,
+    open: Option<&Rollout>,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
     if health.precedes_offer {
@@ -205,7 +205,7 @@ fn unhealthy_period(
 
 /// Returns whether an agent became unhealthy after its stage opened but before it was offered the version. Such an
 /// agent neither counts toward the gate nor confirms the stage.
-fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
+fn is_inconclusive(record: &AgentRecord, open: &Rollout) -> bool {
     let health = record.health.as_ref();
     health.filter(|health| health.precedes_offer).is_some_and(|health| {
         let stage = open.stages.get(open.stage_of(record).unwrap_or(0));

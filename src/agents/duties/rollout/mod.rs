@@ -26,7 +26,7 @@ use ampora_raft::fleet::limits::FORGET_MAX;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{Command, ForgetFailures, MoveRollout, RolloutMove, StageMove};
-use ampora_raft::records::{Candidate, Group, Rollout, RolloutRecord, RolloutState, StageState};
+use ampora_raft::records::{Candidate, Group, Rollout, RolloutState, StageState};
 use ampora_time::FleetTime;
 
 use self::census::Census;
@@ -216,7 +216,7 @@ async fn advance_group(
 }
 
 /// Returns whether all agents of a running rollout have failed. In a staged rollout, only the current stage counts.
-fn have_all_failed(open: &RolloutRecord, census: &Census, candidate: &Candidate, members: u32) -> bool {
+fn have_all_failed(open: &Rollout, census: &Census, candidate: &Candidate, members: u32) -> bool {
     let all_failed = match open.stages.last().zip(census.staged.stages.last()) {
         Some((stage, observed)) => {
             let failures = stage.counted.failed.saturating_add(stage.counted.unhealthy);
@@ -247,7 +247,7 @@ fn failures_to_count(
 }
 
 /// Returns the agents that a step covers and that failed with the same version in an earlier rollout.
-fn retried_agents(open: Option<&RolloutRecord>, census: &Census, to: &RolloutMove) -> Vec<InstanceUid> {
+fn retried_agents(open: Option<&Rollout>, census: &Census, to: &RolloutMove) -> Vec<InstanceUid> {
     let mut added = BTreeSet::new();
     if let (Some(open), RolloutMove::Stage(StageMove::Open { .. })) = (open, to)
         && let Some(stage) = open.staged_plan().and_then(|plan| plan.stages.get(open.stages.len()))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::ROLLOUT_NOTES_MAX;
 use ampora_raft::proposal::{NoteRollouts, RolloutNote, StageNote};
-use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState};
+use ampora_raft::records::{Rollout, RolloutCounts, RolloutState};
 use ampora_time::FleetTime;
 
 use super::census::Census;
@@ -84,7 +84,7 @@ impl ProgressCounts {
 }
 
 /// Returns the progress of the opened stages, or nothing if it has not changed.
-fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
+fn stage_notes(open: &Rollout, census: &Census) -> Vec<StageNote> {
     let stored =
         open.stages.iter().map(|stage| StageNote { counts: stage.counts, disconnected: stage.counted.disconnected });
     let notes: Vec<_> = stored
@@ -112,7 +112,7 @@ enum WaitingFor {
 
 /// Determines what an open rollout is waiting for. `settled_at` is when its version settled.
 fn waiting_for(
-    open: &RolloutRecord,
+    open: &Rollout,
     tally: ProgressCounts,
     settled_at: Option<FleetTime>,
     (timeout_ms, now): (u64, FleetTime),
@@ -140,7 +140,7 @@ fn waiting_for(
 }
 
 /// Returns the fleet time at which the version of an open rollout settled in its group.
-fn settled_at(fleet: &Fleet, open: &RolloutRecord) -> Option<FleetTime> {
+fn settled_at(fleet: &Fleet, open: &Rollout) -> Option<FleetTime> {
     let candidate = fleet.rollout(&open.group)?.candidate.as_ref();
     let candidate = candidate.filter(|candidate| candidate.hash == open.to.hash);
     let at = candidate.and_then(|candidate| candidate.settled_at);
@@ -194,17 +194,17 @@ pub async fn propose_progress(
 #[cfg(test)]
 pub(super) mod tests {
     use ampora_raft::ids::{ConfigHash, RolloutId};
-    use ampora_raft::records::{RolloutPlan, Synopsis, VersionRef};
+    use ampora_raft::records::{ReleaseRef, RolloutPlan, Synopsis};
     use ampora_time::WallTime;
 
     use super::*;
 
-    pub(crate) fn record(state: RolloutState) -> RolloutRecord {
-        RolloutRecord {
+    pub(crate) fn record(state: RolloutState) -> Rollout {
+        Rollout {
             id: RolloutId(1),
             group: "g".into(),
             from: None,
-            to: VersionRef {
+            to: ReleaseRef {
                 configuration: "edge".into(),
                 version: 1,
                 hash: ConfigHash([1; 32]),

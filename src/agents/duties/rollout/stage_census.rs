@@ -1,7 +1,7 @@
 //! Counts the members of a group by the stages of its rollout.
 
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{AgentRecord, Group, ReleaseReason, RolloutRecord};
+use ampora_raft::records::{AgentRecord, Group, ReleaseReason, Rollout};
 use ampora_rollouts::coverage::Coverage;
 use ampora_time::FleetTime;
 
@@ -43,7 +43,7 @@ pub(super) struct StageTally {
 
 impl StageCensus {
     /// Creates the census of a rollout, without members.
-    pub(super) fn new(open: &RolloutRecord) -> Self {
+    pub(super) fn new(open: &Rollout) -> Self {
         Self { stages: vec![StageTally::default(); open.stages.len()], ..Self::default() }
     }
 
@@ -52,7 +52,7 @@ impl StageCensus {
     pub(super) fn add(
         &mut self,
         fleet: &Fleet,
-        (group, open): (&Group, &RolloutRecord),
+        (group, open): (&Group, &Rollout),
         record: &AgentRecord,
         member: MemberProgress,
         now: FleetTime,

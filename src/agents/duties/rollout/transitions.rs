@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use ampora_base::telemetry::names;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::RolloutId;
-use ampora_raft::records::{Gate, RolloutRecord};
+use ampora_raft::records::{Gate, Rollout};
 use ampora_rest::rollouts::RolloutState;
 use ampora_rollouts::phase;
 use metrics::counter;
@@ -22,18 +22,18 @@ pub(super) struct Transitions {
 
 impl Transitions {
     pub(super) fn new(fleet: &Fleet) -> Self {
-        let observe = |open: &RolloutRecord| (open.id, (phase::state(fleet, open), open.gate));
+        let observe = |open: &Rollout| (open.id, (phase::state(fleet, open), open.gate));
         Self {
             open: fleet.open_rollouts().map(|open| observe(open)).collect(),
-            newest: fleet.rollout_records(None).next().map(|record| record.id),
+            newest: fleet.rollouts(None).next().map(|record| record.id),
         }
     }
 
     /// Adds the changes since the last observation to the metrics.
     pub(super) fn update_metrics(&mut self, fleet: &Fleet) {
         let before = std::mem::replace(self, Self::new(fleet));
-        let started = fleet.rollout_records(None).take_while(|record| Some(record.id) > before.newest);
-        let previously_open = before.open.keys().filter_map(|id| fleet.rollout_record(*id));
+        let started = fleet.rollouts(None).take_while(|record| Some(record.id) > before.newest);
+        let previously_open = before.open.keys().filter_map(|id| fleet.rollout(*id));
         for record in started.chain(previously_open) {
             let (from, previous_gate) =
                 before.open.get(&record.id).map_or(("none", None), |(state, gate)| (state.as_str(), *gate));

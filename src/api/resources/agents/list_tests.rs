@@ -45,7 +45,7 @@ async fn app_with_agents() -> TestApp {
 #[tokio::test]
 async fn filters_select_by_reserved_keys_and_labels() {
     let app = app_with_agents().await;
-    let rollout = app.memory.view().fleet.rollout_records(None).next().unwrap().id;
+    let rollout = app.memory.view().fleet.rollouts(None).next().unwrap().id;
     let cases: [(&str, &[u128]); 17] = [
         ("", &[1, 2, 3, 4, 5, 6]),
         ("state=connected", &[1, 2, 3, 6]),

@@ -6,8 +6,8 @@ use ampora_live::state::{StateContext, config_condition};
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
-    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, Synopsis,
-    VersionRef,
+    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, ReleaseRef, Released,
+    Synopsis,
 };
 use ampora_rest::agents::{AgentState, ConfigCondition as Condition};
 use ampora_time::{FleetTime, WallTime};
@@ -74,7 +74,7 @@ fn drift_follows_the_latest_status_report() {
         record.config = config;
         let desired = Desired {
             group: None,
-            version: Some(VersionRef {
+            version: Some(ReleaseRef {
                 configuration: Arc::from("edge"),
                 version: 1,
                 hash: desired_hash,

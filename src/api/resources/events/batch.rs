@@ -186,7 +186,7 @@ impl BatchBuilder<'_> {
             }
             self.unreported.remove(&Subject::Group(name));
         }
-        for record in new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout_record(id)) {
+        for record in new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout(id)) {
             self.add(LiveKind::RolloutChanged, &rollouts::rollout_body(new, record, now));
         }
     }

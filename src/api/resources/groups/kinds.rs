@@ -8,7 +8,7 @@ use ampora_changes::members::visit_members;
 use ampora_changes::versions::find_version;
 use ampora_collector::bridge;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{ConfigKind, Group, VersionRef};
+use ampora_raft::records::{ConfigKind, Group, ReleaseRef};
 use ampora_view::confirmed::{accepts_config, is_confirmed};
 use ampora_view::redact;
 
@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 10;
 
 /// Returns the warnings about the target version of a group.
 pub(super) async fn warnings(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
-    let Some(version) = fleet.target_version(group) else {
+    let Some(version) = fleet.target_release(group) else {
         return Vec::new();
     };
     let (mut unable, mut reports) = (0_usize, Vec::new());
@@ -43,7 +43,7 @@ pub(super) async fn warnings(api: &Api, fleet: &Fleet, group: &Group) -> Vec<Str
 }
 
 fn wrong_kind_warning(
-    VersionRef { configuration, version, synopsis, .. }: &VersionRef,
+    ReleaseRef { configuration, version, synopsis, .. }: &ReleaseRef,
     unable: usize,
 ) -> Option<String> {
     let made_for = match synopsis.kind {
@@ -65,7 +65,7 @@ fn wrong_kind_warning(
     })
 }
 
-fn deletion_warning(version: &VersionRef, collectors: &BTreeSet<Arc<str>>) -> Option<String> {
+fn deletion_warning(version: &ReleaseRef, collectors: &BTreeSet<Arc<str>>) -> Option<String> {
     let listed: Vec<&str> = collectors.iter().take(LISTED_MAX).map(|name| &**name).collect();
     let suffix = if collectors.len() > LISTED_MAX { " and others" } else { "" };
     (!listed.is_empty()).then(|| {
@@ -82,7 +82,7 @@ fn deletion_warning(version: &VersionRef, collectors: &BTreeSet<Arc<str>>) -> Op
 async fn left_out(
     api: &Api,
     fleet: &Fleet,
-    version: &VersionRef,
+    version: &ReleaseRef,
     reports: Vec<ReportedBodyRef>,
 ) -> Option<BTreeSet<Arc<str>>> {
     let stored = find_version(fleet.configuration(&version.configuration)?, Some(version.version)).ok()?;

@@ -3,7 +3,7 @@
 
 use ampora_changes::scan::STRIDE;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Group, VersionRef};
+use ampora_raft::records::{Group, ReleaseRef};
 use ampora_view::redact;
 
 use super::warnings::{READ_TIMEOUT, SAMPLE_SIZE};
@@ -38,8 +38,8 @@ fn is_suggestible(name: &str) -> bool {
 }
 
 /// Returns the group's target version if it contains an unnamed file.
-fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
-    let version = fleet.target_version(group)?;
+fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a ReleaseRef> {
+    let version = fleet.target_release(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
     let mut versions = configuration.versions.iter();
     let stored = versions.find(|stored| stored.number == version.version)?;
@@ -48,7 +48,7 @@ fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a V
 }
 
 /// Looks among a few members for an effective configuration with only named files, and returns its first file name.
-async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &VersionRef) -> Option<String> {
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &ReleaseRef) -> Option<String> {
     let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
     let mut read_hashes = Vec::new();
     for record in step.agents {

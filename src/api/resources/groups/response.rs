@@ -6,7 +6,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::{group_version, pace_name};
 use ampora_changes::members::MemberCounts;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Candidate, Group, Quarantined, Role, VersionRef};
+use ampora_raft::records::{Candidate, Group, Quarantined, ReleaseRef, Role};
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
@@ -69,7 +69,7 @@ fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
     group
 }
 
-fn running_version(version: &VersionRef, agents: usize) -> RunningVersion {
+fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {
     RunningVersion {
         agents,
         hash: version.hash.to_string(),

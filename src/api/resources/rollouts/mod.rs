@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
-use ampora_raft::records::RolloutRecord;
+use ampora_raft::records::Rollout;
 use ampora_rest::rollouts::{AdvanceQuery, LIST_ROLLOUTS, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
 use ampora_rollouts::phase;
 use axum::extract::State;
@@ -50,7 +50,7 @@ async fn list(
     };
     let view = api.backend.view();
     let now = api.backend.now();
-    let rollouts = view.fleet.rollout_records(before_id);
+    let rollouts = view.fleet.rollouts(before_id);
     let rollouts =
         rollouts.filter(|record| query.group.as_ref().is_none_or(|name| **name == *record.group)).filter(|record| {
             match state_filter {
@@ -79,7 +79,7 @@ async fn list(
 async fn show(State(api): State<Api>, PathParams(id): PathParams<String>) -> Result<Json<Rollout>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
-    let record = view.fleet.rollout_record(id);
+    let record = view.fleet.rollout(id);
     let record = record.ok_or(Rejection::UnknownRollout(id))?;
     let mut body = rollout_body(&view.fleet, record, api.backend.now());
     body.applied_index = Some(view.applied_index);
@@ -148,7 +148,7 @@ async fn propose_command(
 
 /// Responds with the rollout in `outcome`, or converts a rejection to a problem.
 fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<Rollout>, Problem> {
-    let record: Arc<RolloutRecord> = outcome.into_result()?;
+    let record: Arc<Rollout> = outcome.into_result()?;
     let view = api.backend.view();
     let mut body = rollout_body(&view.fleet, &record, api.backend.now());
     body.applied_index = Some(view.applied_index);

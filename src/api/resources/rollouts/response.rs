@@ -6,7 +6,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::group_version;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{
-    ChangeWindow, GateAction, Gates, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
+    ChangeWindow, GateAction, Gates, Rollout, RolloutFailure, RolloutPlan, RolloutState, StageState,
 };
 use ampora_rest::rollout_plans::{OnGate, RolloutGates, RolloutWindow, Weekday};
 use ampora_rest::rollouts::{self as rest, Rollout};
@@ -21,7 +21,7 @@ use crate::http::backend::Now;
 const OTHER_MESSAGES: &str = "other messages";
 
 /// Builds the representation of a rollout at the time `now`.
-pub(crate) fn rollout_body(fleet: &Fleet, record: &RolloutRecord, now: Now) -> Rollout {
+pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> Rollout {
     let counts = record.counts;
     let (reason, until) = explain_state(fleet, record, now);
     let plan = record.staged_plan();
@@ -105,7 +105,7 @@ fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime>
 
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
 /// that there is none.
-fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<WallTime>) {
+fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<WallTime>) {
     if record.state != RolloutState::Running {
         let reason = redact::text(&record.reason);
         if record.state == RolloutState::RolledBack && record.from.is_none() {

@@ -3,12 +3,12 @@
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::rollouts::preview::{selector_text, stage_advance};
 use ampora_raft::fleet::GateReading;
-use ampora_raft::records::{Gate, Gates, OpenedStage, RolloutRecord, RolloutRules, RolloutState, StageState};
+use ampora_raft::records::{Gate, Gates, OpenedStage, Rollout, RolloutRules, RolloutState, StageState};
 use ampora_rest::rollouts::{self as rest, GateValue, RolloutStage, StageGates};
 use ampora_time::WallTime;
 
 /// Returns all planned stages. `soaks_until` is the wall time at which the current stage's soak time ends.
-pub(super) fn of(record: &RolloutRecord, rules: RolloutRules, soaks_until: Option<WallTime>) -> Vec<RolloutStage> {
+pub(super) fn of(record: &Rollout, rules: RolloutRules, soaks_until: Option<WallTime>) -> Vec<RolloutStage> {
     let Some(plan) = record.staged_plan() else {
         return Vec::new();
     };

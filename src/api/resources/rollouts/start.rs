@@ -10,7 +10,7 @@ use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, StartRollout};
-use ampora_raft::records::RolloutRecord;
+use ampora_raft::records::Rollout;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::rollout_plans::NewRollout;
 use ampora_rest::rollouts::SHOW_ROLLOUT;
@@ -99,6 +99,6 @@ pub(super) fn created_response(api: &Api, outcome: Outcome) -> Result<Response, 
 
 /// Responds with the preview of a rollout that a dry run has started.
 pub(super) async fn preview_response(dry_run: DryRun) -> Result<Response, Problem> {
-    let record: Arc<RolloutRecord> = dry_run.outcome.into_result()?;
+    let record: Arc<Rollout> = dry_run.outcome.into_result()?;
     Ok(Json(preview::of(&dry_run.view.fleet, &record, dry_run.affected).await).into_response())
 }

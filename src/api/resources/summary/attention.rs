@@ -7,7 +7,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{Rollout, RolloutRecord, RolloutState};
+use ampora_raft::records::{Rollout, RolloutState};
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_time::WallTime;
 use ampora_view::redact;
@@ -93,8 +93,8 @@ fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Concern> {
     })
 }
 
-fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Concern> {
-    let RolloutRecord { to, group, .. } = rollout;
+fn of_paused_rollout(rollout: &Rollout) -> Option<Concern> {
+    let Rollout { to, group, .. } = rollout;
     (rollout.state == RolloutState::Paused).then(|| {
         let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
         Concern { groups: vec![Arc::clone(group)], ..warning(ConcernCode::RolloutPaused, text, rollout.changed_at) }

@@ -13,7 +13,7 @@ use super::{hash, uid};
 /// Returns the rollout state of a group, once filled in and once empty, and the rollout rules.
 pub(super) fn group_states_and_rules() -> [Row; 3] {
     let reference =
-        VersionRef { configuration: "conf".into(), version: 3, hash: hash(2), synopsis: Synopsis::default() };
+        ReleaseRef { configuration: "conf".into(), version: 3, hash: hash(2), synopsis: Synopsis::default() };
     let candidate = Candidate {
         base: 1 << 40,
         size: 10,
@@ -53,10 +53,10 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
 /// Returns a rollout record in every state, and idempotency rows with the outcomes of requests about rollouts.
 pub(crate) fn records_and_outcomes() -> Vec<Row> {
     let version =
-        |version| VersionRef { configuration: "conf".into(), version, hash: hash(2), synopsis: Synopsis::default() };
+        |version| ReleaseRef { configuration: "conf".into(), version, hash: hash(2), synopsis: Synopsis::default() };
     let records = ROLLOUT_STATES.map(|state| {
         let is_slow_start = state == RolloutState::Running;
-        Arc::new(RolloutRecord {
+        Arc::new(Rollout {
             id: RolloutId(300),
             group: "edge".into(),
             from: is_slow_start.then(|| version(1)),
@@ -91,6 +91,6 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
     let outcomes = outcomes.map(|outcome| {
         Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
     });
-    let records = records.into_iter().map(Row::RolloutRecord);
+    let records = records.into_iter().map(Row::Rollout);
     records.chain(outcomes).collect()
 }

@@ -13,7 +13,6 @@ use super::report::{apply_update, is_within_limits};
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::rollouts::rollout_failures::ReportedFailure;
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::OpOutcome;
 use crate::records::{AgentRecord, AgentUpdate, ConfigState, Session, Transport};
@@ -51,16 +50,17 @@ impl Fleet {
         }
         let fence = self.next_fence();
         let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
+        self.time_health(cx.fleet_time, &mut agent, true);
         agent.session = Some(Session { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_time));
-        let failure = updated.as_ref().and_then(|updated| ReportedFailure::of(&agent, updated));
-        let may_change_group = created || updated.is_some();
-        self.put_agent(cx, updated.unwrap_or(agent));
-        cx.effect(Effect::AgentChanged { uid, may_change_group });
-        if let Some(failure) = failure {
-            self.record_failure(cx, uid, &failure);
+        let updated = first_report.and_then(|report| Some((report, with_report(&agent, owner, report, cx.wall_time)?)));
+        if let Some((report, mut updated)) = updated {
+            self.follow(cx.fleet_time, &agent, report, &mut updated);
+            self.put_followed_agent(cx, &agent, updated);
+        } else {
+            self.put_agent(cx, agent);
+            cx.effect(Effect::AgentChanged { uid, may_change_desired: created });
         }
         OpOutcome::Granted { fence, last_sequence, created }
     }
@@ -96,6 +96,7 @@ pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> Ag
         capabilities: 0,
         health: None,
         config: ConfigState::default(),
+        course: Arc::default(),
         effective: None,
         components_hash: None,
         components: None,

@@ -39,9 +39,11 @@ impl Fleet {
         };
         let stored = self.agent_record(agent).cloned();
         let mut record = stored.map_or_else(|| new_record(cx, owner, agent), Arc::unwrap_or_clone);
+        let before = record.clone();
         let previous = self.enrollments.get(&agent);
         let old_labels = previous.map_or(&[][..], |previous| &previous.labels);
         replace_token_labels(&mut record, old_labels, &token.labels);
+        self.note_own_move(&before, &mut record);
         record.last_change = cx.wall_time;
         if record_bytes(&record) > AgentRecord::BYTES_MAX {
             return OpOutcome::TooLarge;
@@ -50,7 +52,7 @@ impl Fleet {
         let enrollment =
             Enrollment { agent, token: Arc::clone(&token.id), labels: token.labels.clone(), enrolled_at: cx.wall_time };
         self.put_enrollment(cx, enrollment);
-        cx.effect(Effect::AgentChanged { uid: agent, may_change_group: true });
+        cx.effect(Effect::AgentChanged { uid: agent, may_change_desired: true });
         OpOutcome::Done
     }
 }

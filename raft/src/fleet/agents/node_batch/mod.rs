@@ -129,7 +129,7 @@ impl Command for NodeBatch {
                     fleet.claim(cx, owner, *uid, *expect, (*transport, first.as_deref()))
                 }
                 SessionOp::Release { uid, fence, reason, last_sequence } => {
-                    fleet.release(cx, owner, *uid, *fence, (*reason, *last_sequence))
+                    fleet.release_session(cx, owner, *uid, *fence, (*reason, *last_sequence))
                 }
                 SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
                 SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to, reserved_rows),

@@ -12,7 +12,7 @@ use crate::outcome::OpOutcome;
 use crate::records::{ReleaseReason, Released};
 
 impl Fleet {
-    pub(super) fn release(
+    pub(super) fn release_session(
         &mut self,
         cx: &mut Context<'_>,
         owner: Owner,
@@ -28,10 +28,11 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();
+        self.time_health(cx.fleet_time, &mut agent, false);
         agent.session = None;
         agent.released = Some(Box::new(Released { reason, at: cx.fleet_time, wall_time: cx.wall_time, last_sequence }));
         self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged { uid, may_change_group: false });
+        cx.effect(Effect::AgentChanged { uid, may_change_desired: false });
         OpOutcome::Done
     }
 }

@@ -69,7 +69,7 @@ impl Fleet {
         agent.uid = to;
         self.put_agent(cx, agent);
         for uid in [from, to] {
-            cx.effect(Effect::AgentChanged { uid, may_change_group: true });
+            cx.effect(Effect::AgentChanged { uid, may_change_desired: true });
         }
         OpOutcome::Done
     }

@@ -7,11 +7,9 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 
 use super::Owner;
-use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
-use crate::fleet::rollouts::rollout_failures::{ReportedFailure, to_config_hash};
 use crate::fleet::sizes::record_bytes;
 use crate::ids::InstanceUid;
 use crate::outcome::OpOutcome;
@@ -25,40 +23,24 @@ impl Fleet {
         uid: InstanceUid,
         update: &AgentUpdate,
     ) -> OpOutcome {
-        let Some(stored) = self.agents.get(&uid) else {
+        let Some(stored) = self.agents.get(&uid).cloned() else {
             return OpOutcome::NotOwner;
         };
-        if !owner.owns(stored) {
+        if !owner.owns(&stored) {
             return OpOutcome::NotOwner;
         }
-        let mut agent = (**stored).clone();
-        // If the agent is already unhealthy when it is offered a new configuration, record that the offer is not the
-        // cause.
-        if update.sent_hash.is_some_and(|hash| !stored.config.has_seen(hash))
-            && let Some(health) = &mut agent.health
-        {
-            health.precedes_offer = !health.healthy;
-        }
+        let mut agent = (*stored).clone();
         apply_update(&mut agent, update, cx.wall_time);
+        self.follow(cx.fleet_time, &stored, update, &mut agent);
         agent.home = owner.node;
-        if agent == **stored {
+        if agent == *stored {
             return OpOutcome::Done;
         }
         if !is_within_limits(&agent) {
             return OpOutcome::TooLarge;
         }
-        let may_change_group = agent.description != stored.description;
         agent.last_change = cx.wall_time;
-        let failure = ReportedFailure::of(stored, &agent);
-        let recovered_hash = stored.config.failed_hash.filter(|_| agent.config.failed_hash.is_none());
-        self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged { uid, may_change_group });
-        if let Some(failure) = failure {
-            self.record_failure(cx, uid, &failure);
-        }
-        if let Some(hash) = recovered_hash {
-            self.withdraw_failure(cx, uid, hash);
-        }
+        self.put_followed_agent(cx, &stored, agent);
         OpOutcome::Done
     }
 }
@@ -79,7 +61,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
         agent.config.sent_hash = Some(hash);
         agent.config.pipelines = None;
     }
-    let is_unhealthy = agent.health.as_ref().is_some_and(|health| !health.healthy);
+    let is_unhealthy = agent.is_unhealthy();
     if let Some(report) = &update.config {
         apply_config_report(&mut agent.config, report, is_unhealthy);
     }
@@ -108,11 +90,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
 /// Combines the reported health with the stored one. `since` only changes when `healthy` changes.
 fn merge_health(stored: Option<&Health>, reported: &Health, wall_time: WallTime) -> Health {
     let unchanged = stored.filter(|stored| stored.healthy == reported.healthy);
-    Health {
-        since: unchanged.map_or(wall_time, |stored| stored.since),
-        precedes_offer: unchanged.is_some_and(|stored| stored.precedes_offer),
-        ..reported.clone()
-    }
+    Health { since: unchanged.map_or(wall_time, |stored| stored.since), ..reported.clone() }
 }
 
 /// Updates the configuration status.
@@ -121,10 +99,10 @@ fn merge_health(stored: Option<&Health>, reported: &Health, wall_time: WallTime)
 /// example after a rollback, does not clear the failure. A hash that cannot be from this server, because its length
 /// differs, is never recorded as failed.
 fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
-    let previous_hash = to_config_hash(config.reported_hash.as_deref());
+    let previous_hash = config.reported();
     let previous_status = std::mem::replace(&mut config.status, report.status);
-    config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.clone());
-    let Some(hash) = to_config_hash(Some(&report.hash)) else {
+    config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.as_slice().into());
+    let Some(hash) = config.reported() else {
         return;
     };
     let error = match report.status {
@@ -156,7 +134,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
 
 /// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
 fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
-    let running_hash = to_config_hash(config.reported_hash.as_deref());
+    let running_hash = config.reported();
     let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
     if is_applied && running_hash.is_some() && !is_unhealthy {
         config.failed_hash = None;

@@ -275,9 +275,9 @@ proptest! {
         for (action, n) in actions {
             apply_action(&mut log, action, n);
             let fleet = &log.fleet;
-            let open: Vec<_> = fleet.rollout_records(None).filter(|record| record.is_open()).collect();
+            let open: Vec<_> = fleet.rollouts(None).filter(|record| record.is_open()).collect();
             prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));
-            let target = fleet.target_version(fleet.group("g").unwrap());
+            let target = fleet.target_release(fleet.group("g").unwrap());
             for open in open {
                 prop_assert_eq!(target == Some(&open.to), open.state != RolloutState::RollingBack);
             }

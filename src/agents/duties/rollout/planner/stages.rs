@@ -5,7 +5,7 @@
 
 use ampora_raft::fleet::GateReading;
 use ampora_raft::proposal::{RolloutMove, StageMove};
-use ampora_raft::records::{Gate, RolloutRecord, RolloutRules, RolloutState, StageState, StagedPlan};
+use ampora_raft::records::{Gate, Rollout, RolloutRules, RolloutState, StageState, StagedPlan};
 use ampora_rollouts::coverage::tighten;
 use ampora_rollouts::phase::soaks_until;
 use ampora_rollouts::schedule::Schedule;
@@ -20,7 +20,7 @@ const SCHEDULE_CHECK_MS: u64 = 10_000;
 /// The input of the planner for a staged rollout that has not settled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StagedInput<'a> {
-    pub(crate) record: &'a RolloutRecord,
+    pub(crate) record: &'a Rollout,
     pub(crate) plan: &'a StagedPlan,
     pub(crate) census: &'a StageCensus,
     pub(crate) rules: RolloutRules,

@@ -15,7 +15,7 @@ const CLOSED: StageState = StageState::Closed { closed_at: WallTime::ZERO };
 /// A rollout in three stages that starts at wall time 1000. Each stage soaks for 10 s, and each opened stage has 20
 /// confirmed agents.
 struct TestRollout {
-    record: RolloutRecord,
+    record: Rollout,
     census: StageCensus,
 }
 

@@ -1,4 +1,4 @@
-//! `SetLabels`: replaces the labels that operators gave an agent. This may change the agent's group.
+//! Replaces the labels that operators gave an agent. This may change the agent's group.
 //!
 //! Labels of the enrollment token are always kept, because they identify the team or system that the agent belongs to.
 
@@ -18,7 +18,6 @@ use crate::fleet::sizes::record_bytes;
 use crate::fleet::tokens::create_enrollment_token::labels_fit;
 use crate::ids::InstanceUid;
 use crate::outcome::Rejection;
-use crate::proposal::{Command, ProposerKind};
 use crate::records::AgentRecord;
 
 /// Replaces the labels that operators gave an agent.
@@ -31,12 +30,8 @@ pub struct SetLabels {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }
 
-impl Command for SetLabels {
-    const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
-    type Output = ();
-
-    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+impl SetLabels {
+    pub(super) fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let mut labels = validated_labels(self)?;
         labels.extend(fleet.token_labels(self.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
@@ -55,9 +50,10 @@ impl Command for SetLabels {
             return Err(Rejection::TooLarge("record".into()));
         }
         cx.audit("agent.label", &self.agent, Json::labels(&stored.server_labels), Json::labels(&agent.server_labels));
+        fleet.note_own_move(stored, &mut agent);
         agent.last_change = cx.wall_time;
         fleet.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged { uid: self.agent, may_change_group: true });
+        cx.effect(Effect::AgentChanged { uid: self.agent, may_change_desired: true });
         Ok(())
     }
 }

@@ -1,0 +1,309 @@
+//! Follows the course of each agent: the offers that it gets, and how it fares with them.
+//!
+//! The functions here only record facts about one agent. The planner counts them, and `desired` sends an agent that has
+//! failed back at once.
+
+use std::sync::Arc;
+
+use ampora_time::FleetTime;
+
+use super::desired::Basis;
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::limits::WAYS_BACK_MAX;
+use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
+use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, Trial};
+
+/// Part of a supervisor's error when its collector did not become healthy in time.
+const APPLY_TIMEOUT: &str = "apply timeout exceeded";
+
+/// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
+/// release, and a reboot.
+const EPISODES_MAX: u8 = 3;
+
+impl Fleet {
+    /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
+    pub fn note_own_move(&self, before: &AgentRecord, agent: &mut AgentRecord) {
+        if before.description == agent.description && before.server_labels == agent.server_labels {
+            return;
+        }
+        let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
+        if let Some(entered) = name(agent).filter(|entered| Some(*entered) != name(before)) {
+            let course = Arc::make_mut(&mut agent.course);
+            (course.group, course.is_native) = (Some(Arc::clone(entered)), true);
+        }
+    }
+
+    /// Updates the course of `agent`, which is the record `before` with `update` merged into it.
+    pub(in crate::fleet) fn follow(
+        &self,
+        now: FleetTime,
+        before: &AgentRecord,
+        update: &AgentUpdate,
+        agent: &mut AgentRecord,
+    ) {
+        self.note_own_move(before, agent);
+        if update.description.is_some() || update.config.is_some() {
+            self.verify_after_restore(before, agent);
+        }
+        // A node may die before it records an offer. The agent's answer then stands for the offer.
+        let answered = agent.config.reported().filter(|_| update.config.is_some());
+        let offer = match update.sent_hash {
+            Some(hash) => self.find_offer(before, agent, hash, true),
+            None => answered.and_then(|hash| self.find_offer(before, agent, hash, false)),
+        };
+        let was_unhealthy = before.is_unhealthy();
+        if let Some((release, basis)) = offer {
+            let is_new = self.note_offer(now, agent, (release, basis), was_unhealthy);
+            // An earlier failure of the same files must not keep this offer from being repeated.
+            if is_new && update.config.is_none() && agent.config.failed_hash == update.sent_hash {
+                (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
+            }
+        }
+        if let Some(trial) = self.judge(now, update, agent, was_unhealthy) {
+            Arc::make_mut(&mut agent.course).trial = Some(trial);
+        }
+    }
+
+    /// Compares the first report after a restore with the backup. An agent that has moved on since is held.
+    fn verify_after_restore(&self, before: &AgentRecord, agent: &mut AgentRecord) {
+        let group = || self.group_of(agent).filter(|_| !before.is_described());
+        if !agent.course.is_unverified && group().is_none_or(|group| group.admission != Admission::Restored) {
+            return;
+        }
+        let expected = [before.config.reported(), before.config.sent_hash];
+        let unexpected = agent.config.reported().filter(|hash| !expected.contains(&Some(*hash)));
+        let settled = self.group_of(agent).and_then(|group| group.settled.as_ref());
+        let settled = settled.filter(|settled| Some(settled.hash) == unexpected).map(|settled| settled.id);
+        let course = Arc::make_mut(&mut agent.course);
+        course.is_unverified = false;
+        if unexpected.is_some() {
+            (course.release, course.trial) = (settled, None);
+            course.is_native &= settled.is_some();
+        }
+    }
+
+    /// Finds the release whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
+    /// overtaken by a pause or a rollback on its way to the log.
+    fn find_offer(
+        &self,
+        before: &AgentRecord,
+        agent: &AgentRecord,
+        hash: ConfigHash,
+        was_sent: bool,
+    ) -> Option<(ReleaseId, Basis)> {
+        let current = agent.course.release.and_then(|id| self.releases.get(&id));
+        if !was_sent && current.is_some_and(|current| current.reference.hash == hash) {
+            return None;
+        }
+        // The offer was made before the agent answered it.
+        let unanswered = AgentRecord { config: before.config.clone(), ..agent.clone() };
+        let desired = self.desired(&unanswered);
+        if let Some(release) = desired.version.filter(|release| release.hash == hash) {
+            return Some((release.id, desired.basis));
+        }
+        let latest = desired.group?.rollout.and_then(|id| self.rollout(id));
+        let latest = latest.filter(|latest| was_sent && latest.to.hash == hash)?;
+        Some((latest.to.id, Basis::Rollout(latest.id)))
+    }
+
+    /// Records that the agent was given a release. Returns `true` if that begins a trial.
+    fn note_offer(
+        &self,
+        now: FleetTime,
+        agent: &mut AgentRecord,
+        offer: (ReleaseId, Basis),
+        is_unhealthy: bool,
+    ) -> bool {
+        let (release, basis) = offer;
+        let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
+        let (has_it, trial) = (agent.course.release == Some(release), agent.trial());
+        let is_made_by = |id: RolloutId| self.rollout(id).zip(trial).is_some_and(|(it, trial)| it.has_made(trial));
+        let is_return =
+            trial.is_some_and(|it| it.way_back == Some(release) && self.is_given_up(it) && rollout.is_none());
+        let is_retry = trial.is_some_and(|it| it.release == release && self.is_given_up(it));
+        let is_new = match basis {
+            Basis::Kept => false,
+            Basis::Settled => !has_it && !is_return,
+            Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
+        };
+        let way_back = self.way_back_of(agent).filter(|way_back| *way_back != release);
+        let way_back = way_back.or(trial.and_then(|trial| trial.way_back).filter(|_| has_it));
+        let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
+        let course = Arc::make_mut(&mut agent.course);
+        course.release = Some(release);
+        if group.is_some() && group != course.group {
+            (course.group, course.is_native) = (group, false);
+        }
+        // An agent that is sent back from a withdrawn rollout keeps that trial, so that the rollback can count it.
+        let is_withdrawn = course.trial.as_ref().is_some_and(|trial| self.is_rolling_back(trial));
+        let is_new = is_new && (rollout.is_some() || !is_withdrawn);
+        if is_new {
+            course.trial = Some(Trial {
+                release,
+                rollout,
+                way_back,
+                offered_at: now,
+                was_confirmed: false,
+                bad_health: BadHealth { precedes_offer: is_unhealthy, ..BadHealth::default() },
+                timed_out_at: None,
+                failure: None,
+            });
+        }
+        is_new
+    }
+
+    fn is_rolling_back(&self, trial: &Trial) -> bool {
+        self.rollout_of(trial).is_some_and(|rollout| rollout.is_open() && !rollout.is_active())
+    }
+
+    /// Returns the last release that the agent has really run, and that has not been withdrawn from it.
+    pub fn way_back_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
+        let is_unproven = |trial: &Trial| {
+            let rollout = self.rollout_of(trial);
+            !trial.was_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
+        };
+        match agent.trial() {
+            Some(trial) if agent.course.release == Some(trial.release) && is_unproven(trial) => trial.way_back,
+            Some(_) | None => agent.course.release,
+        }
+    }
+
+    /// Returns the trial as the update leaves it, or `None` if it does not change.
+    fn judge(&self, now: FleetTime, update: &AgentUpdate, agent: &AgentRecord, was_unhealthy: bool) -> Option<Trial> {
+        let stored = agent.trial().filter(|trial| agent.course.release == Some(trial.release))?;
+        let is_watched = self.watching_rollout(agent).is_some();
+        if stored.was_confirmed && stored.failure.is_none() && !is_watched {
+            return None;
+        }
+        let hash = self.releases.get(&stored.release)?.reference.hash;
+        let mut trial = stored.clone();
+        let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(hash), agent.is_unhealthy());
+        trial.was_confirmed |= is_confirmed;
+        if is_confirmed && !is_unhealthy {
+            trial.failure.take_if(|failure| failure.gate == Gate::Failed);
+        }
+        if !is_unhealthy {
+            trial.timed_out_at = None;
+        }
+        count_health(&mut trial.bad_health, now, (was_unhealthy, is_unhealthy), is_confirmed);
+        let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
+        if has_failed && config.reported() == Some(hash) && config.error.contains(APPLY_TIMEOUT) {
+            trial.timed_out_at = trial.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
+        } else if has_failed {
+            fail(&mut trial, agent, Gate::Failed, now);
+        } else if is_watched && trial.bad_health.episodes >= EPISODES_MAX {
+            fail(&mut trial, agent, Gate::Unhealthy, now);
+        }
+        (trial != *stored).then_some(trial)
+    }
+
+    /// Returns the active rollout whose gates count the agent's trial.
+    fn watching_rollout(&self, agent: &AgentRecord) -> Option<RolloutId> {
+        self.rollout_of(agent.trial()?).filter(|rollout| rollout.is_active()).map(|rollout| rollout.id)
+    }
+
+    /// Stores a changed agent. If it has a new trial or has just failed, the rollout learns of that.
+    pub(in crate::fleet) fn put_followed_agent(
+        &mut self,
+        cx: &mut Context<'_>,
+        before: &AgentRecord,
+        mut agent: AgentRecord,
+    ) {
+        let has_failed = |agent: &AgentRecord| agent.trial().is_some_and(|trial| trial.failure.is_some());
+        let is_new_failure = has_failed(&agent) && !has_failed(before);
+        let watching =
+            || self.watching_rollout(&agent).or_else(|| self.watching_rollout(before).filter(|_| is_new_failure));
+        if before.course != agent.course
+            && let Some(id) = watching()
+        {
+            let way_back = agent.trial().and_then(|trial| trial.way_back);
+            let known = self.rollouts.get(&id).map_or(&[][..], |rollout| &rollout.ways_back);
+            let way_back = way_back.filter(|it| !known.contains(it) && known.len() < WAYS_BACK_MAX);
+            if (is_new_failure || way_back.is_some())
+                && cx.rows_left() > 1
+                && let Some(rollout) = self.rollouts.get_mut(cx, &id)
+            {
+                rollout.failures_seen = rollout.failures_seen.wrapping_add(is_new_failure.into());
+                rollout.ways_back.extend(way_back);
+            }
+            // A failure belongs to the rollout that counts it, even if an earlier one made the offer.
+            if is_new_failure && let Some(trial) = &mut Arc::make_mut(&mut agent.course).trial {
+                trial.rollout = Some(id);
+            }
+        }
+        let may_change_desired = agent.description != before.description
+            || has_failed(&agent) != has_failed(before)
+            || agent.course.is_unverified != before.course.is_unverified
+            || agent.course.release != before.course.release;
+        cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
+        self.put_agent(cx, agent);
+    }
+
+    /// Records the failure of a connected agent whose bad health has reached its limit.
+    pub(in crate::fleet) fn fail_if_due(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        let Some(before) = self.agents.get(&uid).filter(|agent| self.session_valid(agent)).cloned() else {
+            return;
+        };
+        let mut agent = (*before).clone();
+        let Some(trial) = &mut Arc::make_mut(&mut agent.course).trial else {
+            return;
+        };
+        let due = trial.fails_at(self.rollout_rules().unhealthy_limit_ms()).filter(|(at, _)| *at <= cx.fleet_time);
+        if let Some((_, gate)) = due {
+            fail(trial, &before, gate, cx.fleet_time);
+            self.put_followed_agent(cx, &before, agent);
+        }
+    }
+
+    /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
+    pub(in crate::fleet) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        let stored = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned();
+        if let Some(before) = stored.filter(|_| cx.rows_left() > 2) {
+            let mut agent = (*before).clone();
+            let way_back = self.way_back_of(&agent);
+            let course = Arc::make_mut(&mut agent.course);
+            (course.release, course.trial) = (way_back, None);
+            self.put_followed_agent(cx, &before, agent);
+        }
+    }
+
+    /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
+    /// does not count, and neither does a session that ended with its node at an unknown time.
+    pub(in crate::fleet) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
+        let Some(stored) = agent.trial().filter(|trial| trial.failure.is_none()).map(|trial| trial.bad_health) else {
+            return;
+        };
+        let passed_ms = stored.since.filter(|_| self.session_valid(agent)).map_or(0, |since| now.ms_since(since));
+        let is_counted = agent.is_unhealthy() && !stored.precedes_offer && self.watching_rollout(agent).is_some();
+        let since = (is_connecting && is_counted).then_some(now);
+        let timed = BadHealth { past_ms: stored.past_ms.saturating_add(passed_ms), since, ..stored };
+        if timed != stored
+            && let Some(trial) = &mut Arc::make_mut(&mut agent.course).trial
+        {
+            trial.bad_health = timed;
+        }
+    }
+}
+
+fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy): (bool, bool), is_confirmed: bool) {
+    if !is_unhealthy {
+        let passed_ms = it.since.take().map_or(0, |since| now.ms_since(since));
+        it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
+        it.precedes_offer = false;
+        it.has_worked |= is_confirmed;
+    } else if !was_unhealthy {
+        it.episodes = it.episodes.saturating_add(1);
+        it.since = Some(now);
+    }
+}
+
+/// Records a failure with the most specific error that the agent has reported, unless the trial has one already.
+fn fail(trial: &mut Trial, agent: &AgentRecord, gate: Gate, now: FleetTime) {
+    let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
+    let health = agent.health.iter().filter(|health| !health.healthy);
+    let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
+    let message = texts.find(|text| !text.is_empty()).cloned().unwrap_or_else(|| gate.as_str().into());
+    trial.failure.get_or_insert_with(|| Box::new(Failure { gate, at: now, message }));
+}

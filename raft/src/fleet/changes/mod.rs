@@ -1,0 +1,131 @@
+//! `Change`: the only proposal with which operators alter what agents run, or which group they are in.
+//!
+//! The edits of a change take effect together or not at all. They are applied to a copy of the fleet, which replaces
+//! the fleet only if all of them succeed. `edit_group` alters the groups, and `roll_out` then starts and ends the
+//! rollouts that follow from that. See `docs/adr/2026-12-26-changes.md`.
+
+mod edit_group;
+mod invited;
+mod request;
+mod roll_out;
+mod set_labels;
+pub(crate) mod stage_edits;
+mod steer;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
+pub use set_labels::SetLabels;
+pub use steer::RolloutCommand;
+
+use self::roll_out::Intent;
+use super::audit::Json;
+use super::context::{Context, check_length};
+use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX};
+use super::{Fleet, limit_reached};
+use crate::outcome::{Changed, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{Group, Variables};
+
+/// A change while it is applied.
+struct Session<'a> {
+    change: &'a Change,
+    /// The fleet before the change.
+    before: &'a Fleet,
+    /// The groups whose rollouts may have to start or end, by name.
+    intents: BTreeMap<Arc<str>, Intent>,
+    arrivals: BTreeMap<&'a str, &'a Arrival>,
+}
+
+impl Command for Change {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Changed;
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Changed, Rejection> {
+        if self.basis.is_some_and(|basis| basis < fleet.meta.last_change) {
+            return Err(Rejection::ChangeOutdated);
+        }
+        let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
+        let changed = copy.perform_change(&mut copy_cx, self, fleet)?;
+        (*fleet, *cx) = (copy, copy_cx);
+        Ok(changed)
+    }
+}
+
+impl Fleet {
+    /// Applies a change to this copy of the fleet `before`. After an error, the copy must be discarded.
+    fn perform_change(&mut self, cx: &mut Context<'_>, change: &Change, before: &Self) -> Result<Changed, Rejection> {
+        let edits: Vec<&Edit> = before.staged_edits_of(change)?.into_iter().chain(&change.edits).collect();
+        if edits.len() > EDITS_MAX {
+            return Err(limit_reached("edits in one change", EDITS_MAX));
+        }
+        let arrivals = edits.iter().filter_map(|edit| match edit {
+            Edit::Arrive(arrival) => Some((&*arrival.group, arrival)),
+            _ => None,
+        });
+        let mut session = Session { change, before, intents: BTreeMap::new(), arrivals: arrivals.collect() };
+        self.check_invited(change, &edits)?;
+        self.note_renames(&mut session, &edits);
+        for edit in &edits {
+            self.edit(cx, &mut session, edit)?;
+            self.append_audit_record(cx);
+        }
+        if self.groups.len() > GROUPS_MAX {
+            return Err(limit_reached("groups", GROUPS_MAX));
+        }
+        self.roll_out(cx, &mut session)?;
+        let is_effective = !self.changed_groups(before).is_empty() || !self.changed_configurations(before).is_empty();
+        if is_effective {
+            self.meta_mut().last_change = cx.index;
+            self.drop_unused_releases(cx, session.intents.len());
+            self.drop_old_rollouts(cx, session.intents.len());
+        }
+        if is_effective || change.staged.is_some() {
+            self.staged_edits.clear(cx);
+        }
+        if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
+            check_length(reason, DETAIL_BYTES_MAX, "reason")?;
+            let groups: Vec<&str> = session.intents.keys().map(|name| &**name).collect();
+            cx.audit("change.now", &groups.join(", "), Json::Null, Json::object([("reason", Json::from(reason))]));
+        }
+        Ok(self.summarize(before, &edits))
+    }
+
+    fn edit(&mut self, cx: &mut Context<'_>, session: &mut Session<'_>, edit: &Edit) -> Result<(), Rejection> {
+        match edit {
+            Edit::CreateVersion(version) => version.create(self, cx).map(drop),
+            Edit::PutGroup(put) => self.put_group(cx, session, put),
+            Edit::DeleteGroup { name, revision } => self.delete_group(cx, session, name, *revision),
+            Edit::Revert { name, revision, to } => self.revert_group(cx, session, name, *revision, to.as_ref()),
+            Edit::Lift { name, revision } => self.lift_quarantine(cx, session, name, *revision),
+            Edit::SetLabels(labels) => labels.apply(self, cx),
+            Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
+            Edit::PauseAll => {
+                self.pause_all(cx);
+                Ok(())
+            }
+            Edit::Arrive(arrival) => {
+                session.intents.entry(Arc::clone(&arrival.group)).or_default();
+                Ok(())
+            }
+        }
+    }
+
+    /// Builds the outcome from the last edit that names a group or a rollout.
+    fn summarize(&self, before: &Self, edits: &[&Edit]) -> Changed {
+        let subject = edits.iter().rev().find_map(|edit| match edit {
+            Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::Lift { name, .. } => {
+                let group = self.groups.get(name)?;
+                // The variables may be secret, and an outcome outlives its group under an idempotency key.
+                let public = Group { variables: Variables::new(), ..(**group).clone() };
+                let created = before.groups.get(name).is_none();
+                Some(Changed { group: Some(Arc::new(public)), created, rollout: group.rollout })
+            }
+            Edit::Steer { rollout, .. } => Some(Changed { group: None, created: false, rollout: Some(*rollout) }),
+            _ => None,
+        });
+        subject.unwrap_or(Changed { group: None, created: false, rollout: None })
+    }
+}

@@ -1,0 +1,122 @@
+//! Stores the releases that groups and agents refer to, and removes the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::fleet::context::Context;
+use crate::fleet::limits::{RELEASES_MAX, RELEASES_STEP, VARIABLES_BYTES_MAX, VARIABLES_MAX};
+use crate::fleet::{Derived, Fleet, limit_reached};
+use crate::ids::{ConfigHash, ReleaseId};
+use crate::outcome::Rejection;
+use crate::records::{AgentRecord, Release, ReleaseRef, Variables};
+
+/// Checks the number and the total size of a group's variables.
+///
+/// # Errors
+/// If they exceed [`VARIABLES_MAX`] or [`VARIABLES_BYTES_MAX`].
+pub fn check_variables_size(values: &Variables) -> Result<(), Rejection> {
+    let sizes = values.iter().map(|(name, value)| name.len() + value.len());
+    if values.len() > VARIABLES_MAX || sizes.sum::<usize>() > VARIABLES_BYTES_MAX {
+        return Err(Rejection::TooLarge("set of variables".into()));
+    }
+    Ok(())
+}
+
+impl Fleet {
+    /// The variables of a group; empty if the group does not exist.
+    pub fn variables(&self, group: &str) -> &Variables {
+        static NONE: Variables = Variables::new();
+        self.groups.get(group).map_or(&NONE, |group| &group.variables)
+    }
+
+    /// Returns a release if its files can still be rendered.
+    pub fn release(&self, id: ReleaseId) -> Option<&Arc<Release>> {
+        self.releases.get(&id).filter(|release| self.has_files(release))
+    }
+
+    /// Returns a release whose rendered files have this hash. Visits every release.
+    pub fn release_with_hash(&self, hash: ConfigHash) -> Option<&Arc<Release>> {
+        self.releases.values().find(|release| release.reference.hash == hash && self.has_files(release))
+    }
+
+    fn has_files(&self, release: &Release) -> bool {
+        self.body(&release.reference.template).is_some_and(|body| body.references > 0)
+    }
+
+    /// Returns a version of the configuration `name`, as a release without variables; the newest one if `number` is
+    /// `None`.
+    ///
+    /// # Errors
+    /// If the version does not exist.
+    pub fn find_version(&self, name: &Arc<str>, number: Option<u32>) -> Result<ReleaseRef, Rejection> {
+        let stored = self.configurations.get(name);
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let number = number.unwrap_or(stored.newest);
+        let version = stored.versions.iter().find(|version| version.number == number);
+        let version =
+            version.ok_or_else(|| Rejection::UnknownVersion { configuration: Arc::clone(name), version: number })?;
+        Ok(stored.reference_to(version))
+    }
+
+    /// Returns a group that needs the version `release`: it runs the version or is rolling it out, or the version is the
+    /// way back of agents in its open rollout.
+    pub fn group_needing(&self, version: &ReleaseRef) -> Option<&Arc<str>> {
+        let is_version = |it: &ReleaseRef| it.configuration == version.configuration && it.version == version.version;
+        let mut groups = self.groups.values();
+        let running = groups.find(|group| group.assigned.iter().chain(&group.settled).any(is_version));
+        running.map(|group| &group.name).or_else(|| {
+            let open = self.open_rollouts().find(|open| {
+                let mut ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id));
+                open.from.iter().any(is_version) || ways_back.any(|it| it.reference.template == version.template)
+            });
+            open.map(|open| &open.group)
+        })
+    }
+
+    pub(in crate::fleet) fn put_release(&mut self, cx: &mut Context<'_>, release: Release) -> Result<(), Rejection> {
+        check_variables_size(&release.variables)?;
+        match self.releases.get(&release.reference.id) {
+            Some(stored) if **stored == release => {}
+            None if self.releases.len() >= RELEASES_MAX => return Err(limit_reached("releases", RELEASES_MAX)),
+            Some(_) | None => drop(self.releases.put(cx, release.reference.id, release)),
+        }
+        Ok(())
+    }
+
+    /// Removes some of the releases that are no longer needed. They may contain secrets. The number is limited, but
+    /// exceeds that of the releases which the entry has `added`.
+    pub(in crate::fleet) fn drop_unused_releases(&mut self, cx: &mut Context<'_>, added: usize) {
+        let of_groups = self.groups.values().flat_map(|it| it.assigned.iter().chain(&it.settled).chain(&it.previous));
+        let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
+        let ways_back = self.open_rollouts().flat_map(|open| open.ways_back.iter().copied());
+        let used: BTreeSet<_> = of_groups.chain(of_rollouts).map(|release| release.id).chain(ways_back).collect();
+        let unused = self.releases.iter().filter(|(id, release)| {
+            !used.contains(*id) && (self.derived.release_users.get(*id).is_none() || !self.has_files(release))
+        });
+        let unused: Vec<_> = unused.map(|(id, _)| *id).take(RELEASES_STEP + added).collect();
+        for id in unused {
+            self.releases.remove(cx, &id);
+        }
+    }
+}
+
+impl Derived {
+    /// Counts the agents that have each release, or have it as their way back.
+    pub(in crate::fleet) fn index_course(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
+        let [old, new] = [old, new].map(|agent| {
+            agent.map_or([None; 2], |agent| [agent.course.release, agent.trial().and_then(|trial| trial.way_back)])
+        });
+        if old == new {
+            return;
+        }
+        for id in new.into_iter().flatten() {
+            let users = self.release_users.get(&id).copied().unwrap_or(0);
+            self.release_users.insert_cow(id, users.saturating_add(1));
+        }
+        for id in old.into_iter().flatten() {
+            if let Some(users @ 2..) = self.release_users.remove_cow(&id) {
+                self.release_users.insert_cow(id, users - 1);
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The course of an agent: the release that it was given, how it fares with it, and its way back.
+
+use std::sync::Arc;
+
+use ampora_time::FleetTime;
+use serde::{Deserialize, Serialize};
+
+use super::Gate;
+use crate::ids::{ReleaseId, RolloutId};
+
+/// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Course {
+    /// The group that last gave the agent a release, or that the agent has entered by itself since.
+    pub group: Option<Arc<str>>,
+    /// Whether the agent entered `group` by itself: as a new agent, or because its own labels changed.
+    pub is_native: bool,
+    /// Whether the record comes from a backup, and the agent has not yet said what it runs.
+    pub is_unverified: bool,
+    /// The release that the agent was given last; `None` if it runs none, or an unknown one.
+    pub release: Option<ReleaseId>,
+    /// The latest attempt to move the agent to another release. A return to the way back is not an attempt.
+    pub trial: Option<Trial>,
+}
+
+/// An attempt to move an agent to a release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The release.
+    pub release: ReleaseId,
+    /// The rollout that made the offer; `None` if the release had long settled.
+    pub rollout: Option<RolloutId>,
+    /// The last release that the agent ran before.
+    pub way_back: Option<ReleaseId>,
+    /// Fleet time of the offer.
+    pub offered_at: FleetTime,
+    /// Whether the agent has confirmed the release at some time.
+    pub was_confirmed: bool,
+    /// The agent's bad health since the offer.
+    pub bad_health: BadHealth,
+    /// Fleet time at which a supervisor reported that its collector was too slow. That can be the fault of the previous
+    /// release, so it is not a failure yet.
+    pub timed_out_at: Option<FleetTime>,
+    /// The failure of the release on this agent.
+    pub failure: Option<Box<Failure>>,
+}
+
+/// The bad health of an agent since an offer, across reconnects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BadHealth {
+    /// Whether the agent has been unhealthy since before the offer. Nothing is counted until it recovers.
+    pub precedes_offer: bool,
+    /// Whether the agent has been healthy with the release. Until then, bad health is the restart that applies it.
+    pub has_worked: bool,
+    /// How often bad health has begun.
+    pub episodes: u8,
+    /// The duration of earlier bad health while the agent was connected, in milliseconds.
+    pub past_ms: u64,
+    /// Fleet time since which the agent has been unhealthy in its current session.
+    pub since: Option<FleetTime>,
+}
+
+/// The failure of a release on one agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// [`Gate::Failed`] or [`Gate::Unhealthy`].
+    pub gate: Gate,
+    /// Fleet time at which the failure was recorded.
+    pub at: FleetTime,
+    /// The agent's error, at most 512 bytes.
+    pub message: Arc<str>,
+}
+
+impl Trial {
+    /// Returns the fleet time at which the trial fails if the agent stays as it is, and the gate that then counts it.
+    /// `limit_ms` is [`super::RolloutRules::unhealthy_limit_ms`].
+    pub fn fails_at(&self, limit_ms: u64) -> Option<(FleetTime, Gate)> {
+        let BadHealth { past_ms, since, .. } = self.bad_health;
+        let timeout = self.timed_out_at.map(|at| (at + limit_ms, Gate::Failed));
+        let unhealthy = since.map(|since| (since + limit_ms.saturating_sub(past_ms), Gate::Unhealthy));
+        timeout.or(unhealthy).filter(|_| self.failure.is_none())
+    }
+}

@@ -1,0 +1,87 @@
+//! Releases: everything that decides what a group runs, and the releases that a group must not get.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::Synopsis;
+use crate::ids::{ConfigHash, ReleaseId};
+
+/// Values by name.
+pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
+
+/// A version with the values of its variables. Any node can render the files from it; they are not stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// The identity, with the name under which the release was last assigned.
+    pub reference: ReleaseRef,
+    /// The variables that the version uses.
+    pub variables: Variables,
+}
+
+/// Names a release, and holds the facts about it that decisions need. It contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ReleaseRef {
+    /// The identity. Versions with equal files have the same one, whatever their names and numbers.
+    pub id: ReleaseId,
+    /// The configuration.
+    pub configuration: Arc<str>,
+    /// The number of the version.
+    pub version: u32,
+    /// The hash of the stored files.
+    pub template: ConfigHash,
+    /// The hash of the files with their variables replaced, as offered to agents.
+    pub hash: ConfigHash,
+    /// The synopsis of the version.
+    pub synopsis: Synopsis,
+}
+
+impl ReleaseId {
+    /// Returns the identity of the release whose stored files `template` are rendered to the files `hash`. Both hashes
+    /// are keyed, so the identity does not allow guessing a value.
+    pub fn of(template: ConfigHash, hash: ConfigHash) -> Self {
+        let digest = Sha256::new().chain_update(template.0).chain_update(hash.0).finalize();
+        Self(digest.first_chunk().copied().unwrap_or_default())
+    }
+}
+
+impl ReleaseRef {
+    /// Returns the release of the same version whose rendered files have this hash.
+    #[must_use]
+    pub fn rendered_to(self, hash: ConfigHash) -> Self {
+        Self { id: ReleaseId::of(self.template, hash), hash, ..self }
+    }
+}
+
+/// The quarantined releases of a group. The row outlives the group, so that deleting a group lifts nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantines {
+    /// The name of the group.
+    pub group: Arc<str>,
+    /// The releases, oldest first. At most [`crate::fleet::limits::QUARANTINED_MAX`].
+    pub releases: Vec<Quarantined>,
+}
+
+/// A release that no rollout of a group offers until an operator lifts the quarantine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantined {
+    /// The release.
+    pub release: ReleaseRef,
+    /// The most frequent error of the agents, at most 512 bytes.
+    pub message: Arc<str>,
+    /// The number of agents that failed.
+    pub failures: u32,
+    /// Wall time of the quarantine, for display.
+    pub since: WallTime,
+}
+
+impl Quarantined {
+    /// Returns a sentence with the number of failed agents and their error.
+    pub fn reason(&self) -> String {
+        let agents = if self.failures == 1 { "agent" } else { "agents" };
+        format!("{} {agents} failed: {}", self.failures, self.message)
+    }
+}

@@ -1,0 +1,177 @@
+//! Computes the effect of any change, by comparing the fleet before and after it agent by agent.
+//!
+//! Previews, `max_affected` and the grants of regions all use [`Impact`]. The caller passes in the agents, so that it
+//! can skip those which the change cannot affect, and yield to other tasks in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_raft::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
+use ampora_raft::fleet::{Desired, Fleet};
+use ampora_raft::ids::{InstanceUid, ReleaseId, RolloutId};
+use ampora_raft::mutants::{self, Mutant};
+use ampora_raft::proposal::{Arrival, Edit};
+use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
+
+/// The maximum number of changed agents that an [`Impact`] lists. Its counts are always exact.
+const LISTED_MAX: usize = 1_000;
+
+/// The name of a group, or `None` for no group.
+pub type GroupName = Option<Arc<str>>;
+
+/// The effect of a change on one agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AgentImpact {
+    /// The agent's group before the change.
+    pub from_group: GroupName,
+    /// Its group afterwards.
+    pub to_group: GroupName,
+    /// The other release that it is offered immediately.
+    pub at_once: Option<ReleaseRef>,
+    /// The other release that it gets when the rollout of its group reaches it.
+    pub later: Option<ReleaseRef>,
+    /// Whether it loses its assignment.
+    pub is_unmanaged: bool,
+}
+
+impl AgentImpact {
+    /// Compares an agent of `after` with the same agent in `before`, where its labels may differ.
+    pub fn of(before: &Fleet, after: &Fleet, agent: &AgentRecord) -> Self {
+        let old = before.agent(agent.uid).map(|agent| before.desired(agent)).unwrap_or_default();
+        let new = after.desired(agent);
+        let [from_group, to_group] = [&old, &new].map(|it| it.group.as_ref().map(|group| Arc::clone(&group.name)));
+        let is_counted =
+            agent.accepts_config() && !(mutants::is_active(Mutant::MovesNotAnnounced) && from_group != to_group);
+        let old_hash = old.version.as_ref().map(|release| release.hash);
+        // An agent with an unanswered offer may be about to switch, whatever it has confirmed.
+        let has = |it: &ReleaseRef| agent.runs(it.hash) && agent.config.sent_hash.is_none_or(|sent| sent == it.hash);
+        let at_once =
+            new.version.clone().filter(|release| is_counted && old_hash != Some(release.hash) && !has(release));
+        let was_coming = coming(before, &old, agent).map(|(id, _)| id);
+        let later = coming(after, &new, agent)
+            .filter(|(id, release)| is_counted && was_coming != Some(*id) && (at_once.is_some() || !has(release)));
+        let is_managed = |it: &Desired| it.group.as_ref().is_some_and(|group| group.assigned.is_some());
+        Self {
+            from_group,
+            to_group,
+            later: later.map(|(_, release)| release.clone()),
+            at_once,
+            is_unmanaged: is_managed(&old) && !is_managed(&new),
+        }
+    }
+
+    /// The last release that the change gives the agent, if it gives any.
+    pub fn release(&self) -> Option<&ReleaseRef> {
+        self.later.as_ref().or(self.at_once.as_ref())
+    }
+}
+
+/// Returns the rollout that has yet to reach an agent, and its release.
+fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a ReleaseRef)> {
+    let open = fleet.open_rollout(&desired.group.as_ref()?.name)?;
+    let has_it = desired.has_failed || desired.version.as_ref().is_some_and(|release| release.hash == open.to.hash);
+    (open.is_under_way() && agent.can_run(&open.to) && !has_it).then_some((open.id, &open.to))
+}
+
+/// The effect of a change on the whole fleet.
+#[derive(Clone, Debug, Default)]
+pub struct Impact {
+    /// The number of connected agents that get another configuration.
+    pub changed: usize,
+    /// The number of those that get it immediately.
+    pub at_once: usize,
+    /// The number of disconnected agents that get another configuration.
+    pub offline: usize,
+    /// The number of connected agents that lose their assignment.
+    pub unmanaged: usize,
+    /// The first of the connected agents that get another configuration.
+    pub agents: Vec<InstanceUid>,
+    /// The number of those agents in each group.
+    pub changed_by_group: BTreeMap<Arc<str>, usize>,
+    /// The number of agents, connected or not, that move from one group to another.
+    pub moved: BTreeMap<(GroupName, GroupName), usize>,
+    /// The number of agents, connected or not, that make each switch.
+    pub switches: BTreeMap<Switch, usize>,
+}
+
+/// A step from one release to another that agents make.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Switch {
+    /// Their group after the change, or else the one before.
+    pub group: GroupName,
+    /// The release that they have; `None` if they have none, or an unknown one.
+    pub from: Option<ReleaseId>,
+    /// The release that they get.
+    pub to: ReleaseId,
+}
+
+impl Impact {
+    /// Adds an agent of `after`.
+    pub fn add(&mut self, before: &Fleet, after: &Fleet, agent: &AgentRecord) {
+        let impact = AgentImpact::of(before, after, agent);
+        let is_connected = after.session_valid(agent);
+        self.unmanaged += usize::from(impact.is_unmanaged && is_connected);
+        if let Some(release) = impact.release() {
+            let group = impact.to_group.clone().or_else(|| impact.from_group.clone());
+            *self.switches.entry(Switch { group, from: agent.course.release, to: release.id }).or_default() += 1;
+            self.offline += usize::from(!is_connected);
+        }
+        if impact.release().is_some() && is_connected {
+            self.changed += 1;
+            self.at_once += usize::from(impact.at_once.is_some());
+            self.agents.extend((self.agents.len() < LISTED_MAX).then_some(agent.uid));
+            if let Some(group) = &impact.to_group {
+                *self.changed_by_group.entry(Arc::clone(group)).or_default() += 1;
+            }
+        }
+        if impact.from_group != impact.to_group {
+            *self.moved.entry((impact.from_group, impact.to_group)).or_default() += 1;
+        }
+    }
+
+    /// The number that `max_affected` limits.
+    pub fn affected(&self) -> usize {
+        self.changed + self.unmanaged
+    }
+}
+
+/// Collects the agents that edits of groups move, because the change must state them; see [`Arrival`].
+#[derive(Debug, Default)]
+pub struct Arrivals(BTreeMap<Arc<str>, Arriving>);
+
+#[derive(Debug, Default)]
+struct Arriving {
+    left: BTreeSet<GroupName>,
+    sources: BTreeSet<Arc<str>>,
+    releases: BTreeSet<Option<ReleaseId>>,
+}
+
+impl Arrivals {
+    /// Adds an agent of `before`. `after` is the fleet with the edits applied, which need not include any arrivals.
+    pub fn add(&mut self, before: &Fleet, after: &Fleet, agent: &AgentRecord) {
+        let name = |group: &Arc<Group>| Arc::clone(&group.name);
+        let left = before.group_of(agent).map(name);
+        let Some(entered) = after.group_of(agent).filter(|entered| Some(&entered.name) != left.as_ref()) else {
+            return;
+        };
+        let arriving = self.0.entry(name(entered)).or_default();
+        let sources = left.iter().chain(&agent.course.group).filter(|source| !before.quarantines(source).is_empty());
+        arriving.sources.extend(sources.take(GROUPS_MAX.saturating_sub(arriving.sources.len())).cloned());
+        arriving.left.insert(left);
+        if agent.accepts_config() && !agent.is_unconfigured() && arriving.releases.len() < WAYS_BACK_MAX {
+            arriving.releases.extend([agent.course.release, before.way_back_of(agent).or(agent.course.release)]);
+        }
+    }
+
+    /// Returns the edits to add to the change.
+    pub fn into_edits(self) -> impl Iterator<Item = Edit> {
+        self.0.into_iter().map(|(group, mut arriving)| {
+            Edit::Arrive(Arrival {
+                group,
+                sources: arriving.sources.into_iter().collect(),
+                only_source: arriving.left.pop_first().flatten().filter(|_| arriving.left.is_empty()),
+                releases: arriving.releases.into_iter().collect(),
+            })
+        })
+    }
+}
