@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::groups::Assignment;
 
 /// The standing plan of a group. Every change of what the group runs follows it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupPlan {
     /// One to ten stages, of which the last covers 100 percent.
@@ -78,21 +78,26 @@ impl NewRollout {
 }
 
 /// A stage of a plan. It has either a selector or a percentage.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewStage {
     /// A display name of at most 64 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<Arc<str>>,
     /// Selects the members of the group that this stage covers.
     #[schema(format = "ampora-selector")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
     /// The percentage of members that this stage and the earlier stages cover together. Only members that accept remote
     /// configuration count.
     #[schema(minimum = 1, maximum = 100)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub percent: Option<u32>,
     /// How long the stage stays open after its agents have answered. Defaults to 0.
     #[schema(maximum = 2_592_000)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub soak_seconds: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub advance: Option<StageAdvance>,
 }
 
@@ -106,7 +111,7 @@ named_enum! {
 
 /// The limits that stop a rollout, as percentages of the agents covered so far. The resulting number of agents is
 /// at least `rollout.quarantine_failures` and at most 1000.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RolloutGates {
     /// The limit for agents that disconnect after they receive the version and do not reconnect.
@@ -137,7 +142,7 @@ named_enum! {
 }
 
 /// The hours in which a rollout may offer its version to agents.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RolloutWindow {
     /// The days on which the window opens. Defaults to all.
