@@ -23,7 +23,7 @@ fn a_token_can_be_created_used_and_revoked() {
     let created = json(&node, "tokens create ci --role viewer");
     let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
-    let denied = run(&node, &["groups", "delete", "g", "--token", token]).failed(1);
+    let denied = run(&node, &["groups", "put", "g", "--selector", "*", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden", "use a token of a higher role"]);
     let denied = run(&node, &["tokens", "list", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden"]);

@@ -70,6 +70,72 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
 }
 
+/// Creates a token of the role `viewer`, and returns the option that uses it.
+fn viewer_option(node: &Node) -> String {
+    format!("--token {}", json(node, "tokens create review --role viewer")["token"].as_str().unwrap())
+}
+
+#[test]
+fn a_viewer_sees_the_redacted_diff_and_cannot_apply_it() {
+    let node = AMPORA.start(&[]);
+    let mut agent = connect_agent(&node, 1, CAPABLE);
+    let with_limit = |limit: u32| {
+        let group = "{selector: '*', configuration: {name: edge}, pace: all-at-once}";
+        directory(&[(EDGE.0, &format!("limit: {limit}\npassword: hunter22\n")), (PROD.0, group)])
+    };
+    apply(&node, with_limit(512), "").ok();
+    agent.wait_for_offers(1);
+    agent.apply();
+    let viewer = viewer_option(&node);
+    let dry_run = apply(&node, with_limit(256), &format!("--dry-run {viewer}")).ok();
+    assert_contains(&dry_run, &["-limit: 512\n+limit: 256\n", "1 agent would get another configuration"]);
+    assert!(!dry_run.contains("hunter22"), "{dry_run}");
+    assert_contains(&apply(&node, with_limit(256), &viewer).failed(1), &["code: forbidden"]);
+}
+
+#[test]
+fn a_lost_selector_counts_against_the_limit() {
+    let node = AMPORA.start(&[]);
+    let _agent = connect_agent(&node, 1, CAPABLE);
+    apply(&node, directory(&[]), "").ok();
+    let misspelt = directory(&[(PROD.0, &PROD.1.replace("'*'", "env=prd"))]);
+    let refused = apply(&node, &misspelt, "--max-affected 0");
+    assert_contains(&refused.out, &["1 agent would become unmanaged", "prod would leave 1 agent without a group"]);
+    assert_contains(&refused.failed(1), &["too_many_affected"]);
+}
+
+#[test]
+fn a_reverted_group_is_skipped_and_the_rest_is_applied() {
+    let node = AMPORA.start(&[]);
+    let _agent = connect_agent(&node, 1, CAPABLE);
+    apply(&node, directory(&[]), "").ok();
+    let second = (EDGE.0, "a: 2\n");
+    apply(&node, directory(&[second]), "").ok();
+    run_line(&node, "groups revert prod").ok();
+    let output = apply(&node, directory(&[second, ("groups/lab.yaml", "selector: env=lab")]), "").ok();
+    assert_contains(&output, &["skip group prod: ", "1 skipped", "applied 1 change\n"]);
+    assert_eq!(node.group("prod").configuration.unwrap().version, 1);
+}
+
+#[test]
+fn a_standing_plan_survives_an_export() {
+    let node = AMPORA.start(&[]);
+    let plan = "\
+plan:
+  stages: [{percent: 10, soak_seconds: 600, advance: manual}, {percent: 100, advance: auto}]
+  gates: {failed_percent: 1}
+  window: {days: [tue, mon], from: '22:00', to: '04:00', time_zone: Europe/Berlin}
+";
+    let (source, copy) = (directory(&[(PROD.0, &(PROD.1.to_owned() + plan))]), TempDir::new().unwrap());
+    apply(&node, &source, "").ok();
+    assert_eq!(node.group("prod").plan.unwrap().stages[0].soak_seconds, Some(600));
+    assert_contains(&export(&node, &source, "").ok(), &["0 files written"]);
+    export(&node, &copy, "").ok();
+    assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
+    apply(&node, directory(&[]), "").ok();
+    assert!(node.group("prod").plan.is_none());
+}
+
 #[test]
 fn an_invalid_file_is_reported_and_changes_nothing() {
     let node = AMPORA.start(&[]);
@@ -89,6 +155,7 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),
         (group, "selector: a=b\nvariables: {a: '${ampora:a}'}", "z.yaml:2:1: a variable refers to itself"),
+        (group, "selector: a=b\nplan: {stages: [{percent: 50}]}", "z.yaml:2:1"),
         (group, "selector: &a [*a]\n", "z.yaml:1:"),
         (group, "selector: a=b\nvariables: {a: }", "has no value"),
         ("configurations/z/b.yaml~", "a: 1", "backup"),
@@ -180,10 +247,14 @@ fn an_export_gives_another_cluster_the_same_pinned_versions_and_content_types() 
 #[test]
 fn the_commands_of_the_ci_examples_work() {
     let (node, fleet) = (AMPORA.start(&[]), directory(&[]));
+    let viewer = viewer_option(&node);
     for example in [include_str!("../../deploy/ci/github-actions.yml"), include_str!("../../deploy/ci/gitlab-ci.yml")] {
         let commands = example.lines().filter_map(|line| line.split_once("ampora apply -f fleet"));
-        let outputs: Vec<_> = commands.map(|(_, options)| apply(&node, &fleet, options).ok()).collect();
-        assert_eq!(outputs.len(), 2);
+        let [review, deploy] = commands.map(|(_, options)| options).collect::<Vec<_>>()[..] else {
+            panic!("expected two commands");
+        };
+        apply(&node, &fleet, &format!("{review} {viewer}")).ok();
+        apply(&node, &fleet, deploy).ok();
     }
     assert_contains(&run_line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
 }

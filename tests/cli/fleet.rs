@@ -128,13 +128,13 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put all --selector * --config edge";
     let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
-    assert_contains(&dry_run, &["1 agent would change", &agent.uid.to_string()]);
+    assert_contains(&dry_run, &["1 agent would get another configuration", "all would take 1 agent without a group"]);
     let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
     assert_contains(
         &run_line(&node, preview).ok(),
-        &["all would match 1 agent, 1 agent would change", &agent.uid.to_string()],
+        &["all would have 1 agent\n", "1 agent would get another configuration", &agent.uid.to_string()],
     );
     let changing = run_line(&node, &format!("{preview} -o name")).ok();
     assert_eq!(changing.trim(), agent.uid.to_string());

@@ -17,7 +17,10 @@ fn labels_can_be_added_previewed_and_removed() {
     let printed = run_line(&node, &format!("agents label {uid} team=core zone=a")).ok();
     assert_contains(&printed, &["team=core, zone=a"]);
     let dry_run = run_line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
-    assert_contains(&dry_run, &["would be offered another", "nothing was changed"]);
+    assert_contains(
+        &dry_run,
+        &["1 agent would get another configuration", "edge would take 1 agent", "nothing was changed"],
+    );
     let refused = run_line(&node, &format!("agents label {uid} env=edge --max-affected 0"));
     assert_contains(&refused.failed(1), &["code: too_many_affected"]);
     let printed = run_line(&node, &format!("agents label {uid} env=edge zone-")).ok();

@@ -5,6 +5,7 @@ mod access;
 mod audit;
 mod backup;
 mod bulk;
+mod changes;
 mod directory;
 mod fleet;
 mod hashes;

@@ -1,5 +1,7 @@
 //! Tests the commands for configurations, groups and dispatches (instructions to agents), in every output format.
 
+use ampora_test_kit::eventually;
+
 use super::{assert_contains, json, run, run_line, run_with_input};
 use crate::AMPORA;
 
@@ -59,7 +61,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put prod --selector env=prod --config edge@1 --priority 10 --max-affected 0";
     let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
-    assert_contains(&dry_run, &["nothing was changed", "0 agents would change"]);
+    assert_contains(&dry_run, &["nothing was changed", "no connected agent would get another configuration"]);
     assert_eq!(run_line(&node, "groups list -o name").ok(), "");
     let created = run_line(&node, put).ok();
     assert_contains(&created, &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"]);
@@ -79,11 +81,12 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     let output = run_line(&node, "groups show prod").ok();
     assert_contains(&output, &["pace           slow-start\n"]);
 
+    eventually("the end of the rollout", || node.group("prod").rollout.is_none());
     let dry_run = run_line(&node, "groups delete prod --dry-run").ok();
-    assert_contains(&dry_run, &["nothing was changed\nwithout prod, 0 agents would change\n"]);
+    assert_contains(&dry_run, &["prod would be deleted\nno connected agent would get", "nothing was changed\n"]);
     run_line(&node, "groups show prod").ok();
     let deleted = run_line(&node, "groups delete prod --max-affected 0").ok();
-    assert_eq!(deleted, "prod deleted\n");
+    assert_eq!(deleted, "prod deleted\nno connected agent will get another configuration\n");
     for command in ["groups delete prod", "groups show prod"] {
         assert_contains(&run_line(&node, command).failed(1), &["code: group_not_found"]);
     }

@@ -138,7 +138,7 @@ fn check_members_without_remote_configuration_count(eu: &Cluster, us: &Cluster) 
     eu[1].call(&put_group("mixed", &mixed));
     eu[1].until_agent(outside.uid, "the agent is a member", |agent| agent.group.as_deref() == Some("mixed"));
     assert_refused(us[1].outcome(&start(&plan("mixed"))), Code::RegionForbidden, "1 of 2");
-    eu[1].run(&["groups", "delete", "mixed"]);
+    eu[1].run(&["groups", "delete", "mixed", "--yes"]);
 }
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {

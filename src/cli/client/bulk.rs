@@ -1,4 +1,4 @@
-//! Dry runs and confirmation for commands that affect many agents.
+//! Dry runs and confirmation for commands that affect many agents or are hard to undo.
 
 use std::io::{BufRead, Write};
 
@@ -30,11 +30,9 @@ impl BulkArgs {
     }
 }
 
-/// Asks for confirmation if more than [`CONFIRMATION_THRESHOLD`] agents are affected. Fails if the user declines or
-/// there is no terminal.
+/// Asks for confirmation if more than [`CONFIRMATION_THRESHOLD`] agents are affected.
 ///
-/// `effect` is a phrase such as "would be restarted"; `skip_options` names the options that skip the
-/// confirmation.
+/// `effect` is a phrase such as "would be restarted".
 pub(super) fn confirm(
     context: &CommandContext,
     agent_count: u64,
@@ -44,7 +42,13 @@ pub(super) fn confirm(
     if agent_count <= CONFIRMATION_THRESHOLD {
         return Ok(());
     }
-    let what = format!("{} {effect}", counted(agent_count, "agent", "agents"));
+    ask(context, format!("{} {effect}", counted(agent_count, "agent", "agents")), skip_options)
+}
+
+/// Says what would happen and asks for confirmation. Fails if the user declines or there is no terminal.
+///
+/// `skip_options` names the options that skip the confirmation.
+pub(super) fn ask(context: &CommandContext, what: String, skip_options: &str) -> Result<(), ClientError> {
     if !context.output.can_prompt {
         return Err(ClientError::Unconfirmed { what, options: skip_options.to_owned() });
     }

@@ -21,6 +21,11 @@ pub(super) fn cell(value: impl Display) -> String {
     }
 }
 
+/// Formats a name of the API, such as `rolled_back`, with spaces instead of underscores.
+pub(super) fn spaced(name: impl Display) -> String {
+    cell(name).replace('_', " ")
+}
+
 /// Formats a value that may be missing.
 pub(super) fn optional(value: Option<impl Display>) -> String {
     value.map_or_else(|| MISSING.to_owned(), cell)

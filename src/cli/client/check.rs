@@ -22,7 +22,7 @@ use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::Client;
 use super::output::{Output, Renderers};
-use super::text::{counted, escape};
+use super::text::{agents_text, counted, escape};
 use super::{build_runtime, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, print};
@@ -160,7 +160,7 @@ fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
     for missing in &report.missing_components {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
-            counted(missing.agents as u64, "agent", "agents"),
+            agents_text(missing.agents),
             if missing.agents == 1 { "lacks" } else { "lack" },
             cell(&missing.kind),
             cell(&missing.r#type),

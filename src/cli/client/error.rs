@@ -74,10 +74,10 @@ pub enum ClientError {
     /// A name matches no object, or more than one.
     #[error("{0}")]
     UnresolvedName(String),
-    /// A bulk command needs confirmation, but there is no terminal.
+    /// A command needs confirmation, but there is no terminal.
     #[error("{what}: cannot ask for confirmation without a terminal\nhint: {options}")]
     Unconfirmed {
-        /// The number of agents and the effect on them.
+        /// The consequence that has to be confirmed.
         what: String,
         /// The options that skip the confirmation.
         options: String,

@@ -1,26 +1,27 @@
 //! `ampora groups`: manages groups and their assigned configurations. A selector defines a group's agents.
 
 mod actions;
-mod dry_run;
 mod empty;
 mod variables;
 
 use std::path::PathBuf;
 
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::groups::{
-    Group, GroupList, LIFT_QUARANTINE, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, REVERT_GROUP, SHOW_GROUP,
-};
+use ampora_rest::groups::{Group, GroupList, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_rest::rollouts::RolloutPlan;
 use clap::Subcommand;
 use http::StatusCode;
 
-use self::actions::{ActionArgs, PreviewArgs};
+use self::actions::{DeleteArgs, LiftArgs, PreviewArgs, RevertArgs};
 use super::args::{LimitArgs, VersionName, WatchArgs, described, parse_name, parse_version_name};
 use super::cells::{age, cell, optional};
+use super::change::{EffectArgs, OverrideArgs};
+use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::error::ClientError;
 use super::output::Renderers;
+use super::plan::{self, PlanArgs};
+use super::rollouts::{failed_agents_hint, follow_hint};
 use super::table::Table;
-use super::text::{RenderOptions, card, counted};
+use super::text::{RenderOptions, agents_text, card};
 use super::{CommandContext, watch};
 use crate::CliError;
 
@@ -30,19 +31,22 @@ pub enum GroupsCommand {
     /// Create or update a group; omitted options keep their values
     #[command(after_help = "\
 An agent belongs to the group with the highest priority whose selector matches it.
+--stages and --plan set the standing plan, which every later change of the group follows.
 
 Examples:
   ampora groups put dev --selector env=dev --config edge
   ampora groups put prod --selector 'env in (prod,staging), !legacy' --priority 10 --config edge@3
   ampora groups put prod --var gateway=otel.eu.example:4317
-  ampora groups put prod --config edge@4 --dry-run")]
+  ampora groups put prod --stages 10,50,100 --soak 30m
+  ampora groups put prod --config edge@4 --dry-run
+  ampora groups put prod --config edge@5 --now 'the old backend is down'")]
     Put(PutArgs),
     /// List groups and the progress of their agents
     List(ListArgs),
     /// Show one group
     Show(ShowArgs),
     /// Delete a group; its agents go to the next one that matches them
-    Delete(ActionArgs),
+    Delete(DeleteArgs),
     /// Show which agents a group has, or would have, and which would change
     #[command(after_help = "\
 Examples:
@@ -50,10 +54,10 @@ Examples:
   ampora groups preview prod --selector 'env in (prod,staging)'
   ampora groups preview prod --config edge@4")]
     Preview(PreviewArgs),
-    /// Release a quarantined version: agents get it again, ten at first
-    Lift(ActionArgs),
-    /// Return all agents of a group to the last version that worked
-    Revert(ActionArgs),
+    /// End the quarantine of a version, so that it is rolled out again
+    Lift(LiftArgs),
+    /// Return all agents of a group to the previous version at once, whatever its plan
+    Revert(RevertArgs),
 }
 
 impl GroupsCommand {
@@ -64,7 +68,9 @@ impl GroupsCommand {
             Self::Put(_) | Self::Preview(_) => None,
             Self::List(args) => args.file.config.take(),
             Self::Show(args) => args.file.config.take(),
-            Self::Delete(args) | Self::Lift(args) | Self::Revert(args) => args.file.config.take(),
+            Self::Delete(args) => args.file.config.take(),
+            Self::Lift(args) => args.file.config.take(),
+            Self::Revert(args) => args.file.config.take(),
         }
     }
 }
@@ -107,21 +113,24 @@ pub struct PutArgs {
     /// Assign nothing: the group offers no configuration
     #[arg(long, conflicts_with = "assign")]
     no_config: bool,
-    /// Rollout pace: slow-start (ten agents first, doubling as they confirm) or all-at-once
+    /// Pace without a standing plan: slow-start (a few agents first, then more as they work) or all-at-once
     #[arg(long, hide_possible_values = true)]
     #[arg(value_parser = described(Pace::ALL.iter().map(|pace| (pace.as_str(), pace.description()))))]
     pace: Option<String>,
     #[command(flatten)]
+    plan: PlanArgs,
+    /// Remove the standing plan: the group follows its pace
+    #[arg(long, conflicts_with_all = ["stages", "plan"])]
+    no_plan: bool,
+    #[command(flatten)]
     variables: variables::VariableArgs,
-    /// Fail if more agents than this would change
-    #[arg(long, value_name = "N")]
-    max_affected: Option<usize>,
     /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
-    /// Only show which agents would change
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
 }
 
 /// Arguments of `groups list`.
@@ -158,6 +167,8 @@ const CHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "
 
 const UNCHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "unchanged"), names: DETAILS.names };
 
+const DRY_RUN: Renderers<Group> = Renderers { text: |group, _| dry_run_text(group), names: DETAILS.names };
+
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
         GroupsCommand::Put(args) => put(context, args).await,
@@ -166,8 +177,8 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
             watch::show(context, args.watch, LIST, fetch).await
         }
         GroupsCommand::Preview(args) => actions::preview(context, args).await,
-        GroupsCommand::Lift(args) => actions::change(context, args, LIFT_QUARANTINE).await,
-        GroupsCommand::Revert(args) => actions::change(context, args, REVERT_GROUP).await,
+        GroupsCommand::Lift(args) => actions::lift(context, args).await,
+        GroupsCommand::Revert(args) => actions::revert(context, args).await,
         GroupsCommand::Show(args) => {
             let fetch = async || context.client.call(SHOW_GROUP.at([&args.name])).await;
             watch::show(context, args.watch, DETAILS, fetch).await
@@ -181,10 +192,10 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     // Ignore errors: this request fails if the group does not exist yet.
     let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
     let revision = args.variables.merge_into(&mut body, before.as_ref());
-    let query = ChangeQuery { dry_run: args.dry_run.then_some(true), max_affected: None };
+    let query = args.overrides.query(args.effect);
     let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(revision).body(&body)).await?;
     let renderers = match reply.status {
-        _ if args.dry_run => return dry_run::show(context, reply, before.and_then(|before| before.settled)),
+        _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,
         _ if before.is_some_and(|before| has_same_settings(&before, &reply.body)) => UNCHANGED,
         _ => CHANGED,
@@ -198,17 +209,24 @@ fn has_same_settings(before: &Group, after: &Group) -> bool {
         && before.priority == after.priority
         && before.configuration == after.configuration
         && before.pace == after.pace
+        && before.plan == after.plan
         && before.variables == after.variables
 }
 
 /// Builds the request body from the options that were given, apart from the variables.
 fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     let configuration = args.assign.clone().map(|assign| Some(assign.into())).or(args.no_config.then_some(None));
-    let has_setting =
-        args.selector.is_some() || args.priority.is_some() || configuration.is_some() || args.pace.is_some();
+    let plan = args.plan.group_plan()?.map(Some).or(args.no_plan.then_some(None));
+    let has_setting = args.selector.is_some()
+        || args.priority.is_some()
+        || configuration.is_some()
+        || args.pace.is_some()
+        || plan.is_some();
     if !has_setting && args.variables.is_empty() {
         return Err(ClientError::Usage(
-            "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, --unset-var and --pace".to_owned(),
+            "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, \
+             --unset-var, --pace, --stages, --plan and --no-plan"
+                .to_owned(),
         ));
     }
     Ok(PutGroup {
@@ -216,9 +234,9 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         priority: args.priority,
         configuration,
         pace: args.pace.as_deref().map(Pace::from),
-        variables: None,
-        max_affected: args.max_affected,
+        plan,
         allow_missing: args.allow_missing,
+        ..PutGroup::default()
     })
 }
 
@@ -233,7 +251,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .column("CONFIRMED", |group| group.confirmed)
         .column("TO CHANGE", |group| group.affected)
         .column("FAILED", |group| group.failed)
-        .wide("PACE", |group| &group.pace)
+        .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
         .wide("SETTLED", |group| optional(group.settled.as_ref()))
         .wide("NEXT", |group| optional(group.next.as_ref()))
         .wide("CHANGED", |group| age(&group.changed_at, options.now))
@@ -247,19 +265,22 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         ("selector", cell(&group.selector)),
         ("priority", cell(group.priority)),
         ("configuration", assigned_text(group)),
-        ("pace", cell(&group.pace)),
-        ("agents", progress_text(group)),
     ];
+    lines.extend(group.plan.as_ref().map_or_else(|| vec![("pace", cell(&group.pace))], plan::lines));
+    lines.push(("agents", progress_text(group)));
+    lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(quarantine) = &group.quarantined {
         let text = format!("{}@{}: {}", cell(&quarantine.name), quarantine.version, cell(&quarantine.reason));
         lines.push(("quarantined", text));
     }
     if let Some(window) = &group.window {
-        let agents = counted(window.agents.into(), "agent", "agents");
-        lines.push(("window", format!("{agents}, opened {}", age(&window.opened_at, options.now))));
+        let agents = agents_text(window.agents as usize);
+        lines.push(("batch", format!("{agents}, opened {}", age(&window.opened_at, options.now))));
     }
     lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
     lines.extend(variables::lines(group));
+    let failed_in = group.latest_rollout.as_ref().filter(|_| group.failed > 0);
+    lines.extend(failed_in.map(|id| ("hint", failed_agents_hint(id))));
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
     card(&lines) + &warnings_text(group.warnings.iter().flatten())
 }
@@ -281,11 +302,6 @@ fn is_quarantined(group: &Group) -> bool {
     group.next.as_ref().is_some_and(|next| group.quarantined_hashes.contains(&next.hash))
 }
 
-/// Formats a number of agents with its noun.
-fn agents_text(count: usize) -> String {
-    counted(count as u64, "agent", "agents")
-}
-
 /// Formats the numbers of connected and offline members.
 fn connected_text(group: &Group) -> String {
     let disconnected = group.disconnected;
@@ -296,7 +312,7 @@ fn connected_text(group: &Group) -> String {
     }
 }
 
-/// Suggests how to recover from a quarantine, or from failures that did not trigger one, as in a small group.
+/// Suggests how to recover from a quarantine, or from failures that have not stopped the open rollout.
 fn recovery_hint(group: &Group) -> Option<String> {
     let name = cell(&group.name);
     let can_revert = group.next.is_some() || group.previous.is_some();
@@ -305,7 +321,7 @@ fn recovery_hint(group: &Group) -> Option<String> {
             "assign a corrected version, abandon it with `ampora groups revert {name}`, or offer \
              it again with `ampora groups lift {name}`"
         ))
-    } else if can_revert && group.failed > 0 {
+    } else if can_revert && group.rollout.is_some() && group.failed > 0 {
         Some(format!("`ampora groups revert {name}` returns to the previous version"))
     } else {
         None
@@ -320,11 +336,11 @@ fn progress_text(group: &Group) -> String {
         group.confirmed,
         group.affected,
     );
-    if let failed @ 1.. = group.failed {
-        text.push_str(&format!(", {failed} failed"));
-    }
     if let disconnected @ 1.. = group.disconnected {
-        text.push_str(&format!("; {disconnected} more are offline"));
+        text.push_str(&format!("; {disconnected} more offline"));
+    }
+    if let (failed @ 1.., Some(id)) = (group.failed, &group.latest_rollout) {
+        text.push_str(&format!("; {failed} failed in rollout {}", cell(id)));
     }
     text
 }
@@ -335,16 +351,26 @@ fn warnings_text<'a>(warnings: impl IntoIterator<Item = &'a String>) -> String {
 }
 
 fn put_text(group: &Group, verb: &str) -> String {
-    let follow = |id| format!("follow it with: ampora rollouts show {} --watch\n", cell(id));
     format!(
         "{} {verb}: {}\n\
          configuration  {}\n\
-         agents         {}\n{}{}",
+         agents         {}\n{}{}{}",
         cell(&group.name),
         cell(&group.selector),
         assigned_text(group),
         progress_text(group),
-        group.rollout.as_ref().map_or_else(String::new, follow),
+        effect::optional_text(group.effect.as_ref(), Run::Real),
+        group.rollout.as_deref().map(|id| follow_hint(id, None)).unwrap_or_default(),
+        closing_lines(group)
+    )
+}
+
+fn dry_run_text(group: &Group) -> String {
+    format!(
+        "{} would have {}\n{}{}{DRY_RUN_NOTICE}",
+        cell(&group.name),
+        agents_text(group.matched),
+        effect::optional_text(group.effect.as_ref(), Run::Dry),
         closing_lines(group)
     )
 }

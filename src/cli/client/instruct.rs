@@ -25,7 +25,7 @@ use super::dispatch;
 use super::error::ClientError;
 use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
-use super::text::counted;
+use super::text::{agents_text, counted};
 use super::times::parse_seconds;
 use crate::CliError;
 
@@ -153,7 +153,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     };
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
-        let query = ChangeQuery { dry_run: Some(true), max_affected: None };
+        let query = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
         let call = CREATE_DISPATCH.call().query(&query).body(&body).returning::<DispatchDryRun>();
         let Reply { status, body: dry_run, mut json } = context.client.call(call).await?;
         if args.bulk.dry_run {
@@ -213,7 +213,7 @@ const DRY_RUN: Renderers<(DispatchDryRun, &str)> = Renderers {
 };
 
 fn dry_run_text(dry_run: &DispatchDryRun, effect: &str) -> String {
-    let eligible = counted(dry_run.eligible as u64, "agent", "agents");
+    let eligible = agents_text(dry_run.eligible);
     let mut text = format!("nothing was done: {eligible} {effect}\n");
     if dry_run.disconnected > 0 {
         text.push_str(&format!("{} of them only after connecting again\n", dry_run.disconnected));

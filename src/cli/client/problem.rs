@@ -30,7 +30,6 @@ impl Refusal {
                 Code::NotReported,
                 Code::NothingQuarantined,
                 Code::NothingToRevert,
-                Code::RolloutNotStaged,
                 Code::RolloutOpen,
                 Code::RolloutOver,
                 Code::RolloutPaused,
@@ -59,6 +58,7 @@ impl Refusal {
             Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
             Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",
             Some(Code::RolloutOpen) => "wait for it, roll it back, or end it with --replaces ID",
+            Some(Code::NothingToRevert) => "`ampora groups revert GROUP --to VERSION` returns to an earlier version",
             Some(Code::VersionQuarantined) => {
                 "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it"
             }
@@ -73,7 +73,9 @@ impl Refusal {
             Some(Code::InvalidSelector) => {
                 "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
             }
-            Some(Code::TooManyAffected) => "--dry-run shows which agents would change; --max-affected allows more",
+            Some(Code::TooManyAffected) => {
+                "--dry-run without --max-affected shows the effect; a higher limit allows it"
+            }
             Some(Code::LacksCapability) => "`ampora agents show AGENT` lists the capabilities of the agent",
             Some(Code::NotLeader | Code::Unavailable | Code::Overloaded | Code::NodeStopping) => {
                 "try again later; `ampora status` shows what is wrong"
@@ -164,11 +166,11 @@ mod tests {
     #[test]
     fn redundant_title_is_omitted() {
         let text = problem(json!({
-            "title": "there is no version to revert to", "detail": "group g has nothing to go back to",
-            "code": "nothing_to_revert", "status": 409,
+            "title": "nothing is quarantined", "detail": "group g has no quarantine",
+            "code": "nothing_quarantined", "status": 409,
         }))
         .to_string();
-        assert_eq!(text, "group g has nothing to go back to\ncode: nothing_to_revert (HTTP 409)");
+        assert_eq!(text, "group g has no quarantine\ncode: nothing_quarantined (HTTP 409)");
     }
 
     #[test]

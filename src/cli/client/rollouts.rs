@@ -1,6 +1,7 @@
 //! `ampora rollouts`: starts, shows and controls rollouts, which move a group of agents to another configuration
 //! version.
 
+mod advance;
 mod stages;
 mod start;
 
@@ -8,17 +9,18 @@ use std::path::PathBuf;
 
 use ampora_rest::endpoint::Endpoint;
 use ampora_rest::rollouts::{
-    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, Rollout,
-    RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
+    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RollbackQuery,
+    Rollout, RolloutCounts, RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
 
 use super::args::{LimitArgs, WatchArgs, described, parse_name};
-use super::cells::{age, cell, optional};
+use super::cells::{age, cell, optional, spaced};
+use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::groups::FileArgs;
 use super::output::Renderers;
 use super::table::Table;
-use super::text::{RenderOptions, card};
+use super::text::{RenderOptions, agents_text, card};
 use super::{CommandContext, watch};
 use crate::CliError;
 
@@ -27,6 +29,9 @@ use crate::CliError;
 pub enum RolloutsCommand {
     /// Roll out a version to a group in stages
     #[command(after_help = "\
+Without --stages and --plan, the rollout follows the group's standing plan or pace. A plan file may also set `start_at`.
+--watch ends with the rollout, and exits with 1 unless it has succeeded.
+
 Examples:
   ampora rollouts start prod --config edge@7 --stages 10,50,100 --soak 30m --watch
   ampora rollouts start prod --config edge@7 --plan nightly.yaml --dry-run")]
@@ -34,15 +39,16 @@ Examples:
     /// List rollouts, newest first
     List(ListArgs),
     /// Show the progress of a rollout and the errors of failed agents
+    #[command(after_help = "--watch ends with the rollout, and exits with 1 unless it has succeeded.")]
     Show(ShowArgs),
     /// Make no further offers; agents that were sent the version keep it
-    Pause(IdArgs),
+    Pause(PauseArgs),
     /// Resume a paused rollout; its gates count from zero
     Resume(IdArgs),
-    /// Return every agent to the previous version
-    Rollback(IdArgs),
-    /// End the current stage and open the next one, or start a scheduled rollout now
-    Advance(IdArgs),
+    /// Return every agent that was sent the version to what it ran before
+    Rollback(RollbackArgs),
+    /// End the current stage or batch and open the next one, or start a scheduled rollout now
+    Advance(advance::AdvanceArgs),
     /// Withdraw a rollout that has made no offer yet
     Cancel(IdArgs),
 }
@@ -54,11 +60,11 @@ impl RolloutsCommand {
         match self {
             Self::Start(_) => None,
             Self::List(args) => args.file.config.take(),
+            Self::Pause(args) => args.file.config.take(),
             Self::Show(ShowArgs { rollout: args, .. })
-            | Self::Pause(args)
             | Self::Resume(args)
-            | Self::Rollback(args)
-            | Self::Advance(args)
+            | Self::Rollback(RollbackArgs { rollout: args, .. })
+            | Self::Advance(advance::AdvanceArgs { rollout: args, .. })
             | Self::Cancel(args) => args.file.config.take(),
         }
     }
@@ -90,6 +96,29 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
+/// Arguments of `rollouts pause`.
+#[derive(Debug, clap::Args)]
+pub struct PauseArgs {
+    /// Rollout
+    #[arg(required_unless_present = "all")]
+    id: Option<u64>,
+    /// Pause every open rollout
+    #[arg(long, conflicts_with = "id")]
+    all: bool,
+    #[command(flatten)]
+    file: FileArgs,
+}
+
+/// Arguments of `rollouts rollback`.
+#[derive(Debug, clap::Args)]
+pub struct RollbackArgs {
+    #[command(flatten)]
+    rollout: IdArgs,
+    /// Only show the effect, with the differences in the files
+    #[arg(long)]
+    dry_run: bool,
+}
+
 /// The id of a rollout.
 #[derive(Debug, clap::Args)]
 pub struct IdArgs {
@@ -99,10 +128,24 @@ pub struct IdArgs {
     file: FileArgs,
 }
 
-const LIST: Renderers<RolloutList> =
-    Renderers { text: list_text, names: |list| list.items.iter().map(|rollout| rollout.id.clone()).collect() };
+const LIST: Renderers<RolloutList> = Renderers {
+    text: |list, options| {
+        table(list, options).render("no rollouts: `ampora groups put GROUP --config NAME` starts one")
+    },
+    names: |list| list.items.iter().map(|rollout| rollout.id.clone()).collect(),
+};
+
+const PAUSED: Renderers<RolloutList> = Renderers {
+    text: |list, options| table(list, options).render("no rollout needed to be paused"),
+    names: LIST.names,
+};
 
 const DETAILS: Renderers<Rollout> = Renderers { text: details_text, names: |rollout| vec![rollout.id.clone()] };
+
+const DRY_RUN: Renderers<Rollout> = Renderers {
+    text: |rollout, _| effect::optional_text(rollout.effect.as_ref(), Run::Dry) + DRY_RUN_NOTICE,
+    names: DETAILS.names,
+};
 
 pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> Result<(), CliError> {
     match command {
@@ -113,47 +156,91 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         }
         RolloutsCommand::Start(args) => start::run(context, args).await,
         RolloutsCommand::Show(args) => show(context, &args.rollout.id.to_string(), args.watch).await,
-        RolloutsCommand::Advance(args) => steer(context, args.id, ADVANCE_ROLLOUT).await,
+        RolloutsCommand::Advance(args) => advance::run(context, args).await,
         RolloutsCommand::Cancel(args) => steer(context, args.id, CANCEL_ROLLOUT).await,
-        RolloutsCommand::Pause(args) => steer(context, args.id, PAUSE_ROLLOUT).await,
+        RolloutsCommand::Pause(args) => match args.id {
+            Some(id) => steer(context, id, PAUSE_ROLLOUT).await,
+            None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),
+        },
         RolloutsCommand::Resume(args) => steer(context, args.id, RESUME_ROLLOUT).await,
-        RolloutsCommand::Rollback(args) => steer(context, args.id, ROLL_BACK_ROLLOUT).await,
+        RolloutsCommand::Rollback(RollbackArgs { rollout, dry_run }) => {
+            let query = RollbackQuery { dry_run: dry_run.then_some(true) };
+            let reply = context.client.call(ROLL_BACK_ROLLOUT.at([&rollout.id.to_string()]).query(&query)).await?;
+            context.show(&reply, if dry_run { DRY_RUN } else { DETAILS })
+        }
     }
 }
 
+/// Shows a rollout. With `--watch`, follows it to its end, and fails unless it has succeeded.
 async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id])).await;
-    watch::show(context, watch, DETAILS, fetch).await
+    if !watch.watch {
+        return context.show_list(&fetch().await?, DETAILS);
+    }
+    let ended = watch::show_until(context, DETAILS, fetch, |rollout| rollout.ended_at.is_some()).await?;
+    ended.as_ref().and_then(failure_text).map_or(Ok(()), |text| Err(CliError::Failed(text)))
 }
 
-async fn steer<Q>(context: &CommandContext, id: u64, endpoint: Endpoint<1, Rollout, Q, ()>) -> Result<(), CliError> {
+/// Says how an ended rollout fell short, or returns `None` if it has succeeded.
+fn failure_text(rollout: &Rollout) -> Option<String> {
+    let stranded = stranded_text(&rollout.counts).map(|text| format!(": {text}")).unwrap_or_default();
+    let text = format!("rollout {} ended as {}{stranded}", cell(&rollout.id), spaced(&rollout.state));
+    (rollout.state != RolloutState::Succeeded).then_some(text)
+}
+
+async fn steer(context: &CommandContext, id: u64, endpoint: Endpoint<1, Rollout, (), ()>) -> Result<(), CliError> {
     context.show(&context.client.call(endpoint.at([&id.to_string()])).await?, DETAILS)
 }
 
-/// Formats the state of a rollout, with spaces instead of underscores.
-fn state_text(rollout: &Rollout) -> String {
-    cell(&rollout.state).replace('_', " ")
+/// Returns the line that names the command which follows a rollout. `region` is its cluster, if that is another one.
+pub(super) fn follow_hint(id: &str, region: Option<&str>) -> String {
+    let region = region.map(|region| format!(" --region {}", cell(region))).unwrap_or_default();
+    format!("follow it with: ampora rollouts show {}{region} --watch\n", cell(id))
 }
 
-fn confirmed_text(rollout: &Rollout) -> String {
-    format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents)
+/// Names the command that lists the agents on which a rollout failed.
+pub(super) fn failed_agents_hint(id: &str) -> String {
+    format!("`ampora agents list --filter failed_in={}` lists the failed agents", cell(id))
 }
 
-fn list_text(list: &RolloutList, options: &RenderOptions) -> String {
+/// Returns the number of failed agents. As in a group, it includes those that the version made unhealthy.
+fn failed_count(counts: &RolloutCounts) -> u32 {
+    counts.failed.saturating_add(counts.unhealthy)
+}
+
+fn stranded_text(counts: &RolloutCounts) -> Option<String> {
+    let agents = agents_text(counts.stranded as usize);
+    (counts.stranded > 0).then(|| format!("{agents} could not return to an earlier configuration"))
+}
+
+/// Returns the lines that count the agents. Only `confirmed` is shown if it is zero.
+fn count_lines(counts: &RolloutCounts) -> Vec<(&'static str, String)> {
+    let agents = |count: u32| agents_text(count as usize);
+    let mut lines = vec![("confirmed", format!("{} of {}", counts.confirmed, agents(counts.agents)))];
+    match (failed_count(counts), counts.unhealthy) {
+        (0, _) => {}
+        (failed, 0) => lines.push(("failed", agents(failed))),
+        (failed, unhealthy) => lines.push(("failed", format!("{} ({unhealthy} unhealthy)", agents(failed)))),
+    }
+    lines.extend((counts.silent > 0).then(|| ("silent", agents(counts.silent))));
+    lines.extend(stranded_text(counts).map(|text| ("stranded", text)));
+    lines
+}
+
+fn table<'a>(list: &'a RolloutList, options: &RenderOptions) -> Table<'a, Rollout> {
     Table::new(&list.items, options)
         .regions(list.incomplete.as_deref(), |rollout| rollout.region.as_ref())
         .column("ID", |rollout| &rollout.id)
         .column("GROUP", |rollout| &rollout.group)
         .column("VERSION", |rollout| &rollout.to)
-        .column("STATE", state_text)
-        .column("CONFIRMED", confirmed_text)
-        .column("FAILED", |rollout| rollout.counts.failed.saturating_add(rollout.counts.unhealthy))
+        .column("STATE", |rollout| spaced(&rollout.state))
+        .column("CONFIRMED", |rollout| format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents))
+        .column("FAILED", |rollout| failed_count(&rollout.counts))
         .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)
         .wide("FROM", |rollout| optional(rollout.from.as_ref()))
         .wide("PLAN", |rollout| &rollout.plan)
         .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now))))
-        .render("no rollouts: `ampora groups put GROUP --config NAME` starts one")
 }
 
 fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
@@ -163,7 +250,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
         ("version", cell(&rollout.to)),
         ("before", optional(rollout.from.as_ref())),
         ("plan", cell(&rollout.plan)),
-        ("state", state_text(rollout)),
+        ("state", spaced(&rollout.state)),
     ];
     lines.extend(rollout.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
@@ -171,109 +258,19 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(stages::plan_lines(rollout));
     lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
-    lines.push(("confirmed", format!("{} agents", confirmed_text(rollout))));
-    let counts = &rollout.counts;
-    let problems = [("failed", counts.failed), ("unhealthy", counts.unhealthy), ("silent", counts.silent)];
-    let problems = problems.into_iter().filter(|(_, count)| *count > 0);
-    lines.extend(problems.map(|(label, count)| (label, count.to_string())));
+    lines.extend(count_lines(&rollout.counts));
+    // The ids of another cluster mean nothing to this cluster's filter.
+    if failed_count(&rollout.counts) > 0 && rollout.region.is_none() {
+        lines.push(("hint", failed_agents_hint(&rollout.id)));
+    }
     let failures = Table::new(&rollout.failures, options)
         .column("AGENTS", |failure| failure.agents)
         .column("EXAMPLE", |failure| optional(failure.examples.first()))
         .column("MESSAGE", |failure| &failure.message);
-    card(&lines) + &stages::progress_table(rollout, options) + &failures.render_as_section()
+    let effect = rollout.effect.as_ref().map(|effect| format!("\n{}", effect::text(effect, Run::Real)));
+    [card(&lines), stages::progress_table(rollout, options), failures.render_as_section(), effect.unwrap_or_default()]
+        .concat()
 }
 
 #[cfg(test)]
-mod tests {
-    use ampora_rest::groups::GroupVersion;
-    use ampora_rest::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
-    use ampora_rest::rollouts::{
-        GateValue, RolloutCounts, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState,
-    };
-    use insta::assert_snapshot;
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::client::testing::{A_MINUTE_AGO, rendered};
-
-    fn rollout() -> Rollout {
-        let version = |version| GroupVersion { hash: String::new(), name: "edge".into(), version };
-        let examples = [1, 2].map(Uuid::from_u128).into();
-        Rollout {
-            applied_index: None,
-            counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, unhealthy: 1 },
-            ended_at: None,
-            failures: vec![RolloutFailure { agents: 2, examples, message: "no such exporter".to_owned() }],
-            from: Some(version(1)),
-            group: "prod".into(),
-            id: "42".to_owned(),
-            plan: RolloutPlan::SlowStart,
-            reason: Some("3 agents failed".to_owned()),
-            stages: Vec::new(),
-            stage: None,
-            gates: None,
-            on_gate: None,
-            gate: None,
-            window: None,
-            start_at: None,
-            started_at: A_MINUTE_AGO.to_owned(),
-            started_by: "ada".into(),
-            state: RolloutState::RollingBack,
-            to: version(2),
-            until: None,
-            region: None,
-        }
-    }
-
-    #[test]
-    fn details_include_the_errors_of_failed_agents() {
-        assert_snapshot!(rendered(DETAILS, &rollout()));
-    }
-
-    #[test]
-    fn details_include_the_window_the_gates_and_the_stages() {
-        let pending = RolloutStage {
-            advance: StageAdvance::Auto,
-            name: None,
-            percent: Some(100),
-            selector: None,
-            soak_seconds: 0,
-            state: StageState::Pending,
-            opened_at: None,
-            closed_at: None,
-            until: None,
-            agents: 0,
-            confirmed: 0,
-            failed: 0,
-            unhealthy: 0,
-            silent: 0,
-            gates: None,
-        };
-        let gate = |count| GateValue { count, limit: 3 };
-        let running = RolloutStage {
-            name: Some("canary".into()),
-            selector: Some("ring=0".into()),
-            state: StageState::Running,
-            agents: 10,
-            confirmed: 6,
-            gates: Some(StageGates { disconnected: gate(0), failed: gate(2), unhealthy: gate(1) }),
-            ..pending.clone()
-        };
-        let window = RolloutWindow {
-            days: vec![Weekday::Mon, Weekday::Sat],
-            from: "22:00".to_owned(),
-            time_zone: "Europe/Berlin".into(),
-            to: "04:00".to_owned(),
-        };
-        let staged =
-            Rollout { stages: vec![running, pending], on_gate: Some(OnGate::Pause), window: Some(window), ..rollout() };
-        assert_snapshot!(rendered(DETAILS, &staged));
-    }
-
-    #[test]
-    fn list_has_one_line_per_rollout() {
-        let list = |items| rendered(LIST, &RolloutList { applied_index: 1, r#continue: None, items, incomplete: None });
-        assert_snapshot!(list(vec![rollout()]));
-        assert!(list(Vec::new()).contains("ampora groups put"));
-    }
-}
+mod tests;

@@ -43,6 +43,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         config: AgentConfig {
             desired_hash: None,
             desired: None,
+            withheld: None,
             reported_hash: None,
             status: ConfigStatus::Unset.into(),
             error: "".into(),
@@ -59,6 +60,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         last_change: A_MINUTE_AGO.to_owned(),
         dry_run: None,
         would_change: None,
+        effect: None,
         region: None,
         incomplete: None,
     }

@@ -1,4 +1,4 @@
-//! Parses times and durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
+//! Parses times and durations, and formats durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
 
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::{parse_rfc3339, rfc3339};
@@ -35,6 +35,13 @@ fn parse_duration(text: &str) -> Option<u64> {
     (!text.is_empty()).then_some(total)
 }
 
+/// Formats a duration in the largest unit that divides it.
+pub(super) fn duration_text(seconds: u64) -> String {
+    let unit = UNITS.into_iter().rfind(|(_, length)| seconds >= *length && seconds.is_multiple_of(*length));
+    let (letter, length) = unit.unwrap_or(UNITS[0]);
+    format!("{}{letter}", seconds / length)
+}
+
 /// Converts a time argument to RFC 3339, using the local clock to resolve an age such as `24h` (24 hours ago).
 pub(super) fn parse_time(text: &str) -> Result<String, String> {
     time_relative_to(text, SystemClock.wall_time())
@@ -69,6 +76,11 @@ fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_are_formatted_without_rounding() {
+        assert_eq!([0, 90, 1_800, 5_400, 86_400].map(duration_text), ["0s", "90s", "30m", "90m", "1d"]);
+    }
 
     #[test]
     fn durations_have_units_or_are_seconds() {

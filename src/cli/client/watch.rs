@@ -66,12 +66,32 @@ pub(super) async fn show_on_events<T: DeserializeOwned>(
     if !watch.watch {
         return context.show_list(&fetch().await?, renderers);
     }
+    repeat(context, events, renderers, fetch, |_| false).await.map(drop)
+}
+
+/// Prints the result of `fetch` whenever it changes, until it is final. Returns that result, or `None` after Ctrl-C.
+pub(super) async fn show_until<T: DeserializeOwned>(
+    context: &CommandContext,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+    is_final: fn(&T) -> bool,
+) -> Result<Option<T>, CliError> {
+    repeat(context, events(NON_AGENT_EVENT_KINDS), renderers, fetch, is_final).await
+}
+
+async fn repeat<T: DeserializeOwned>(
+    context: &CommandContext,
+    events: Request,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+    is_final: fn(&T) -> bool,
+) -> Result<Option<T>, CliError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        result = watch_loop(context, &changed, renderers, fetch) => result,
+        result = watch_loop(context, &changed, renderers, fetch, is_final) => result.map(Some),
         never = notify_on_events(context, events, &changed) => match never {},
-        _ = interrupt.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(None),
     }
 }
 
@@ -125,7 +145,8 @@ async fn watch_loop<T: DeserializeOwned>(
     changed: &Notify,
     renderers: Renderers<T>,
     fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
-) -> Result<(), CliError> {
+    is_final: fn(&T) -> bool,
+) -> Result<T, CliError> {
     let mut response = fetch().await?;
     let mut last_shown = None;
     let mut last_error = None;
@@ -147,6 +168,9 @@ async fn watch_loop<T: DeserializeOwned>(
                 print(&text)?;
                 last_shown = Some(stable_text);
             }
+        }
+        if is_final(&response.body) {
+            return Ok(response.body);
         }
         loop {
             tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR))).await;

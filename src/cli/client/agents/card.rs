@@ -61,6 +61,7 @@ fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
     let [desired_hash, reported, effective] = [&config.desired_hash, &config.reported_hash, &config.effective_hash]
         .map(|hash| optional(hash.as_deref().map(|hash| if options.is_wide { cell(hash) } else { short_hash(hash) })));
     let desired = match list::desired_text(config) {
+        None if config.withheld.is_some() => "none yet: the agent keeps what it runs".to_owned(),
         None => "nothing is assigned".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };

@@ -1,10 +1,10 @@
 //! The table of agents.
 
 use ampora_rest::OrOther;
-use ampora_rest::agents::{Agent, AgentConfig, ConfigCondition, FullAgentList};
+use ampora_rest::agents::{Agent, AgentConfig, ConfigCondition, DesiredVersion, FullAgentList};
 use serde::Deserialize;
 
-use crate::client::cells::{age, cell, optional, short_hash};
+use crate::client::cells::{age, cell, optional, short_hash, spaced};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
@@ -57,14 +57,28 @@ pub(super) fn desired_text(config: &AgentConfig) -> Option<String> {
 /// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
 pub(super) fn config_status_text(config: &AgentConfig) -> String {
     let status = cell(&config.status);
-    match (&config.why, desired_text(config)) {
-        (OrOther::Known(ConfigCondition::Quarantined), Some(desired)) => {
-            format!("{status} ({desired}, next one quarantined)")
-        }
-        (OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged), _) => status,
-        (why, _) if cell(why) == status => status,
-        (why, _) => format!("{status} ({})", cell(why).replace('_', " ")),
+    if let Some(withheld) = &config.withheld {
+        return format!("{status} ({})", withheld_text(config, withheld));
     }
+    match &config.why {
+        OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged) => status,
+        why if cell(why) == status => status,
+        why @ (OrOther::Known(_) | OrOther::Other(_)) => format!("{status} ({})", spaced(why)),
+    }
+}
+
+/// Formats the version that an agent keeps and the update that it is not offered, such as `edge@3, update to 4 blocked`.
+/// The word "quarantined" is avoided, because it would seem to describe the agent or its good version.
+fn withheld_text(config: &AgentConfig, withheld: &DesiredVersion) -> String {
+    let update = match config.desired.as_ref().filter(|desired| desired.name == withheld.name) {
+        Some(desired) if desired.version == withheld.version => "update of its variables".to_owned(),
+        Some(_) => format!("update to {}", withheld.version),
+        None => format!("update to {}@{}", cell(&withheld.name), withheld.version),
+    };
+    let is_blocked = config.why == ConfigCondition::Quarantined.into();
+    let obstacle = if is_blocked { "blocked".to_owned() } else { spaced(&config.why) };
+    let kept = desired_text(config).map(|desired| format!("{desired}, ")).unwrap_or_default();
+    format!("{kept}{update} {obstacle}")
 }
 
 /// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
@@ -76,7 +90,7 @@ pub(super) fn last_seen_text(agent: &Agent, options: &RenderOptions) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use ampora_rest::agents::{AgentHealth, AgentState, ConfigStatus, DesiredVersion, Transport};
+    use ampora_rest::agents::{AgentHealth, AgentState, ConfigStatus, Transport};
     use insta::assert_snapshot;
 
     use super::*;
@@ -130,10 +144,24 @@ pub(super) mod tests {
         };
         assert_eq!(text_for(ConfigStatus::Unset, ConfigCondition::NoCapability), "unset (no capability)");
         assert_eq!(text_for(ConfigStatus::Applied, ConfigCondition::Current), "applied");
-        assert_eq!(
-            text_for(ConfigStatus::Applied, ConfigCondition::Quarantined),
-            "applied (edge@2, next one quarantined)"
-        );
         assert_eq!(text_for(ConfigStatus::Applying, ConfigCondition::Applying), "applying");
+    }
+
+    #[test]
+    fn a_withheld_update_is_told_apart_from_the_version_that_runs() {
+        let config = |why: ConfigCondition, name: &str, version| AgentConfig {
+            why: why.into(),
+            withheld: Some(DesiredVersion { name: name.into(), version }),
+            ..unhealthy_agent().config
+        };
+        for (config, expected) in [
+            (config(ConfigCondition::Quarantined, "edge", 4), "edge@2, update to 4 blocked"),
+            (config(ConfigCondition::Quarantined, "edge", 2), "edge@2, update of its variables blocked"),
+            (config(ConfigCondition::Failed, "core", 1), "edge@2, update to core@1 failed"),
+            (config(ConfigCondition::Waiting, "edge", 3), "edge@2, update to 3 waiting"),
+            (AgentConfig { desired: None, ..config(ConfigCondition::Held, "edge", 1) }, "update to edge@1 held"),
+        ] {
+            assert_eq!(config_status_text(&config), format!("applied ({expected})"));
+        }
     }
 }

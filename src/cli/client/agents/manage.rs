@@ -1,9 +1,12 @@
 //! `ampora agents label` and `ampora agents forget`.
 
 use ampora_rest::agents::{Agent, FORGET_AGENT, LabelsQuery, PUT_LABELS, SHOW_AGENT, ServerLabels};
+use ampora_rest::changes::ChangeQuery;
 use clap::Args;
 
 use crate::client::cells::{cell, optional};
+use crate::client::change::EffectArgs;
+use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
 use crate::client::text::escape;
@@ -19,12 +22,8 @@ pub struct LabelArgs {
     /// `KEY=VALUE` sets a label, `KEY-` removes it; others stay
     #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = parse_change)]
     changes: Vec<LabelChange>,
-    /// Only show whether the agent would get a different configuration
-    #[arg(long)]
-    dry_run: bool,
-    /// Fail if the configuration of more than this many agents (0 or 1) would change
-    #[arg(long, value_name = "N")]
-    max_affected: Option<u32>,
+    #[command(flatten)]
+    effect: EffectArgs,
 }
 
 /// Arguments of `agents forget`.
@@ -61,8 +60,8 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
     let uid = args.agent.uid(context).await?;
     let agent = context.client.call(SHOW_AGENT.at([&uid])).await?.body;
     let labels = apply_changes(&agent, args.changes)?;
-    let query =
-        LabelsQuery { dry_run: args.dry_run.then_some(true), max_affected: args.max_affected.map(|max| max as usize) };
+    let ChangeQuery { dry_run, max_affected, .. } = args.effect.query();
+    let query = LabelsQuery { dry_run, max_affected };
     context.show(&context.client.call(PUT_LABELS.at([&uid]).query(&query).body(&labels)).await?, LABEL_RESULT)
 }
 
@@ -107,12 +106,12 @@ fn label_result_text(agent: &Agent) -> String {
         labels => labels.join(", "),
     };
     let uid = agent.instance_uid;
-    let effect = match agent.would_change.as_ref().map(|change| change.count) {
-        None => return format!("{uid} has {labels}, group {}\n", optional(agent.group.as_ref())),
-        Some(0) => "would keep its configuration",
-        Some(_) => "would be offered another configuration",
-    };
-    format!("{uid} {effect}, with {labels}\nnothing was changed\n")
+    if agent.dry_run == Some(true) {
+        let effect = effect::optional_text(agent.effect.as_ref(), Run::Dry);
+        return format!("{uid} would have {labels}\n{effect}{DRY_RUN_NOTICE}");
+    }
+    let effect = effect::optional_text(agent.effect.as_ref(), Run::Real);
+    format!("{uid} has {labels}, group {}\n{effect}", optional(agent.group.as_ref()))
 }
 
 /// Forgets an agent.
@@ -132,7 +131,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use ampora_rest::changes::WouldChange;
+    use ampora_rest::changes::Effect;
 
     use super::*;
     use crate::client::testing::agent;
@@ -191,8 +190,10 @@ mod tests {
         assert_eq!(label_result_text(&agent), format!("{uid} has a=1, b=, group g\n"));
         agent.token_labels = labels(&[("a", "1")]);
         assert_eq!(label_result_text(&agent), format!("{uid} has a=1 (from its token), b=, group g\n"));
-        agent.would_change = Some(WouldChange { count: 1, ..WouldChange::default() });
-        assert!(label_result_text(&agent).starts_with(&format!("{uid} would be offered another")));
+        agent.effect = Some(Effect { changed: 1, ..Effect::default() });
+        assert!(label_result_text(&agent).ends_with("group g\n1 agent will get another configuration\n"));
+        agent.dry_run = Some(true);
+        assert!(label_result_text(&agent).ends_with(&format!("would get another configuration\n{DRY_RUN_NOTICE}")));
         agent.server_labels.clear();
         assert!(label_result_text(&agent).contains("no labels"));
     }

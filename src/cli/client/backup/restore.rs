@@ -49,7 +49,10 @@ const RESTORED: Renderers<Restored> = Renderers {
              3. Start the node with the same options: ampora serve --data-dir {dir}\n\
              4. Check: ampora audit verify, ampora agents list. Restarts and messages that were queued have\n   \
                 failed (outcome_unknown): send them again if they are still needed.\n\
-             5. Tokens that were revoked after the backup work again: ampora tokens list\n"
+             5. Tokens that were revoked after the backup work again: ampora tokens list\n\
+             6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
+             7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
+                rollout in their group: ampora rollouts start GROUP --config NAME@V\n"
         )
     },
     names: |restored| vec![cell(&restored.backup.lineage)],

@@ -1,12 +1,13 @@
 //! `ampora apply`: makes the cluster's configurations and groups match the files in a directory.
 //!
-//! A dry run first returns the *plan*: the list of necessary changes. The command prints the plan and then applies it.
+//! A dry run first returns the necessary changes and their effect. The command prints them, and then makes exactly
+//! these changes, all or none.
 
 use std::path::PathBuf;
 
 use ampora_proto::config::BODY_BYTES_MAX;
-use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind};
-use ampora_rest::changes::ChangeQuery;
+use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
+use ampora_rest::changes::{ChangeQuery, Effect};
 use ampora_rest::configurations::NewVersion;
 use ampora_rest::problem::ProblemDetail;
 use serde_json::json;
@@ -17,10 +18,12 @@ use super::{content_types, error_at, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
 use crate::client::cells::cell;
+use crate::client::change::{EffectArgs, OverrideArgs};
 use crate::client::configs::upload;
+use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{counted, escape};
+use crate::client::text::{agents_text, counted, escape};
 use crate::{CliError, print};
 
 /// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
@@ -33,15 +36,13 @@ pub struct ApplyArgs {
     /// Directory with the folders `configurations` and `groups`
     #[arg(short = 'f', long = "from", value_name = "DIR", value_parser = parse_directory)]
     directory: PathBuf,
-    /// Only check the files and print the plan
-    #[arg(long)]
-    dry_run: bool,
     /// Delete the configurations and groups that have no file
     #[arg(long)]
     prune: bool,
-    /// Fail if more agents than this would change, in all groups together
-    #[arg(long, value_name = "N")]
-    max_affected: Option<usize>,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
     /// Comment on new versions, such as the commit
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
@@ -59,7 +60,7 @@ pub struct ApplyArgs {
 const RESULT: Renderers<ApplyResult> = Renderers {
     text: |result, _| match result.changes.len() {
         0 => String::new(),
-        _ if result.dry_run => "dry run: nothing was changed\n".to_owned(),
+        _ if result.dry_run => DRY_RUN_NOTICE.to_owned(),
         count => format!("applied {}\n", counted(count as u64, "change", "changes")),
     },
     names: |result| result.changes.iter().map(|change| format!("{}/{}", change.kind, change.name)).collect(),
@@ -68,17 +69,19 @@ const RESULT: Renderers<ApplyResult> = Renderers {
 pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
     let mut body = request_body(&layout, &args)?;
-    // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
-    let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), max_affected: None }).body(&body);
+    // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
+    let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() }).body(&body);
     let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?;
     if context.output.is_human_readable() {
         print(&plan_text(&plan.body, &layout))?;
+    } else {
+        plan.body.skipped.iter().for_each(|skipped| print_note(&skipped_line(skipped)));
     }
-    let affected = plan.body.affected;
-    if let Some(max) = args.max_affected.filter(|max| affected > *max) {
+    let affected = plan.body.effect.changed + plan.body.effect.unmanaged;
+    if let Some(max) = args.effect.max_affected.filter(|max| affected > *max) {
         return Err(CliError::Failed(format!(
-            "nothing was changed: {} would change, and --max-affected allows {max}\ncode: too_many_affected",
-            counted(affected as u64, "agent", "agents")
+            "nothing was changed: {} would be affected, and --max-affected allows {max}\ncode: too_many_affected",
+            agents_text(affected)
         )));
     }
     let changes = &plan.body.changes;
@@ -88,21 +91,21 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
         let message = "the folder is missing: to delete all groups, create it empty";
         return Err(invalid(&groups_dir, message).into());
     }
-    if args.dry_run || changes.is_empty() {
-        plan.body.dry_run = args.dry_run;
-        plan.json["dry_run"] = args.dry_run.into();
+    if args.effect.dry_run || changes.is_empty() {
+        plan.body.dry_run = args.effect.dry_run;
+        plan.json["dry_run"] = args.effect.dry_run.into();
         return context.show(&plan, RESULT);
     }
-    // With these ids, the node rejects the request if it needs any change that was not in the plan.
+    // With these ids, the node rejects the request if it needs any change that was not printed.
     body.planned = Some(changes.iter().map(|change| change.id.clone()).collect());
-    let call = APPLY.call().query(&ChangeQuery { dry_run: None, max_affected: args.max_affected }).body(&body);
-    // If the request fails, part of the plan may still have been applied, for example by an earlier attempt.
-    let response = context
-        .client
-        .call(call)
-        .await
-        .inspect_err(|_| print_note("the plan was not completed: --dry-run shows what remains"))?;
-    context.show(&response, RESULT)
+    let response = context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await?;
+    context.show(&response, RESULT)?;
+    // Agents may have come or gone since the dry run.
+    let [announced, actual] = [&plan, &response].map(|reply| effect::text(&reply.body.effect, Run::Real));
+    if context.output.is_human_readable() && actual != announced {
+        print(&actual)?;
+    }
+    Ok(())
 }
 
 fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, ClientError> {
@@ -110,7 +113,13 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
         let message = format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/");
         return Err(invalid(&args.directory, message));
     }
-    let mut request = ApplyRequest { prune: args.prune, allow_errors: args.allow_errors, ..ApplyRequest::default() };
+    let mut request = ApplyRequest {
+        prune: args.prune,
+        allow_errors: args.allow_errors,
+        now: args.overrides.now.clone(),
+        replaces: args.overrides.replaces(),
+        ..ApplyRequest::default()
+    };
     let types = content_types::read(&args.directory, layout)?;
     let mut request_bytes = 0;
     for (name, paths) in &layout.configurations {
@@ -178,31 +187,32 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     Some(error_at(path, position, &error.detail))
 }
 
+/// Formats the answer to the dry run: the changes, the skipped groups and the effect.
 fn plan_text(plan: &ApplyResult, layout: &Layout) -> String {
-    let changes = &plan.changes;
+    let ApplyResult { changes, skipped, unchanged, effect, .. } = plan;
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
+    lines.extend(skipped.iter().map(skipped_line));
     lines.extend(plan.warnings.iter().map(|warning| format!("warning: {}", cell(warning))));
-    let unchanged = plan.unchanged;
+    let skipped = if skipped.is_empty() { String::new() } else { format!(", {} skipped", skipped.len()) };
     lines.push(match changes.len() {
-        0 => format!("nothing to change: {unchanged} unchanged"),
-        count => format!(
-            "plan: {}, {unchanged} unchanged; another configuration for {}",
-            counted(count as u64, "change", "changes"),
-            counted(plan.affected as u64, "agent", "agents"),
-        ),
+        0 => format!("nothing to change: {unchanged} unchanged{skipped}"),
+        count => format!("{}, {unchanged} unchanged{skipped}", counted(count as u64, "change", "changes")),
     });
-    if let offline @ 1.. = plan.disconnected {
-        lines.push(format!("{offline} more are offline and change when they return"));
-    }
-    lines.join("\n") + "\n"
+    // Even without changes, a note may say that something was not compared.
+    let has_effect = !changes.is_empty() || *effect != Effect::default();
+    lines.join("\n") + "\n" + &effect::optional_text(has_effect.then_some(effect), Run::Dry)
 }
 
-/// Formats one change of the plan, followed by its details and the problems that the node found in its files.
+fn skipped_line(SkippedGroup { group, reason }: &SkippedGroup) -> String {
+    format!("skip group {}: {}", cell(group), cell(reason))
+}
+
+/// Formats one change, followed by its details and the problems that the node found in its files.
 fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
     let [action, kind, name] = [change.action.as_str(), change.kind.as_str(), &change.name].map(cell);
-    let mut lines = vec![match change.affected as u64 {
+    let mut lines = vec![match change.affected {
         0 => format!("{action} {kind} {name}"),
-        agents => format!("{action} {kind} {name} ({})", counted(agents, "agent", "agents")),
+        agents => format!("{action} {kind} {name} ({})", agents_text(agents)),
     }];
     lines.extend(change.details.iter().map(|detail| format!("  {}", cell(detail))));
     lines.extend(change.findings.iter().filter_map(|finding| {

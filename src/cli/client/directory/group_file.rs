@@ -5,12 +5,14 @@ use std::path::Path;
 
 use ampora_collector::yaml::{self, SyntaxError};
 use ampora_rest::groups::{Assignment, Group, Pace, PutGroup};
+use ampora_rest::rollout_plans::GroupPlan;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{error_at, invalid};
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
+use crate::client::plan::without_defaults;
 
 /// The maximum file size, which is enough for the longest selector and all variables. It also bounds the expansion of
 /// YAML aliases.
@@ -28,6 +30,8 @@ pub(super) struct GroupFile {
     configuration: Option<AssignedVersion>,
     #[serde(default = "slow_start")]
     pace: Pace,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<GroupPlan>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
@@ -72,7 +76,7 @@ impl GroupFile {
             let message = format!("the variable {name} has no value: write \"\" for an empty one");
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
-        Ok(file)
+        Ok(GroupFile { plan: file.plan.map(without_defaults), ..file })
     }
 
     /// Describes a group. `version` is the number to which the file pins it, and `old` is its previous file.
@@ -85,6 +89,7 @@ impl GroupFile {
                 .as_ref()
                 .map(|assigned| AssignedVersion { name: assigned.name.to_string(), version }),
             pace: group.pace.clone(),
+            plan: group.plan.clone().map(without_defaults),
             variables: group
                 .variables
                 .iter()
@@ -111,9 +116,11 @@ impl GroupFile {
                 self.configuration.map(|AssignedVersion { name, version }| Assignment { name, version }),
             ),
             pace: Some(self.pace),
+            plan: Some(self.plan),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),
+            ..PutGroup::default()
         }
     }
 }

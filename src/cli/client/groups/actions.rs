@@ -1,21 +1,22 @@
 //! Implements `ampora groups preview`, `lift`, `revert` and `delete`.
 
-use std::collections::BTreeSet;
+use ampora_rest::changes::{ChangeQuery, Effect};
+use ampora_rest::groups::{
+    DELETE_GROUP, DeleteDryRun, GroupPreview, LIFT_QUARANTINE, PREVIEW_GROUP, PreviewQuery, REVERT_GROUP, RevertQuery,
+};
+use ampora_rest::rollouts::RolloutState;
 
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::endpoint::Endpoint;
-use ampora_rest::groups::{DELETE_GROUP, DeleteDryRun, Group, GroupPreview, PREVIEW_GROUP, PreviewQuery};
-
-use super::dry_run::{self, affected_uids, diff_hint};
-use super::{CHANGED, FileArgs, agents_text, empty, warnings_text};
-use crate::CliError;
-use crate::client::CommandContext;
+use super::{CHANGED, DRY_RUN, FileArgs, empty, warnings_text};
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
 use crate::client::cells::{cell, optional, yes_no};
+use crate::client::change::{EffectArgs, OverrideArgs};
 use crate::client::configs::show_deleted;
-use crate::client::output::Renderers;
+use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
+use crate::client::output::{Renderers, print_note};
 use crate::client::table::Table;
-use crate::client::text::RenderOptions;
+use crate::client::text::{RenderOptions, agents_text};
+use crate::client::{CommandContext, bulk};
+use crate::{CliError, print};
 
 /// Arguments of `groups preview`.
 #[derive(Debug, clap::Args)]
@@ -36,25 +37,59 @@ pub struct PreviewArgs {
     limit: LimitArgs,
 }
 
-/// Arguments of `groups delete`, `groups lift` and `groups revert`.
+/// Arguments of `groups lift`.
 #[derive(Debug, clap::Args)]
-pub struct ActionArgs {
+pub struct LiftArgs {
     /// Group
     #[arg(value_parser = parse_name)]
     name: String,
-    /// Fail if more agents than this would change
-    #[arg(long, value_name = "N")]
-    max_affected: Option<usize>,
-    /// Only show which agents would change
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
     #[command(flatten)]
     pub(super) file: FileArgs,
 }
 
-impl ActionArgs {
-    fn query(&self) -> ChangeQuery {
-        ChangeQuery { dry_run: self.dry_run.then_some(true), max_affected: self.max_affected }
+/// Arguments of `groups revert`.
+#[derive(Debug, clap::Args)]
+pub struct RevertArgs {
+    /// Group
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// Version to return to, as a number or NAME@V [default: the previous one]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<String>,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    pub(super) file: FileArgs,
+}
+
+/// Arguments of `groups delete`.
+#[derive(Debug, clap::Args)]
+pub struct DeleteArgs {
+    /// Group
+    #[arg(value_parser = parse_name)]
+    name: String,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
+    /// Do not ask for confirmation if a rollout would end or agents would become unmanaged
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    pub(super) file: FileArgs,
+}
+
+impl DeleteArgs {
+    /// Returns whether the deletion would cut a rollout short or leave agents unmanaged, and no option allows that.
+    pub(super) fn needs_confirmation(&self, effect: &Effect) -> bool {
+        let mut cut_short = effect.ends.iter().filter(|ended| ended.state != RolloutState::Succeeded);
+        let ends_rollout = cut_short.any(|ended| !self.overrides.names(&ended.rollout));
+        let leaves_unmanaged = effect.unmanaged > 0 && self.effect.max_affected.is_none();
+        !self.yes && (ends_rollout || leaves_unmanaged)
     }
 }
 
@@ -66,10 +101,10 @@ const PREVIEW: Renderers<GroupPreview> = Renderers {
 };
 
 const DELETE_DRY_RUN: Renderers<DeleteDryRun> = Renderers {
-    text: |DeleteDryRun { name, would_change, .. }, _| {
-        format!("nothing was changed\nwithout {}, {} would change\n", cell(name), agents_text(would_change.count))
+    text: |DeleteDryRun { name, effect, .. }, _| {
+        format!("{} would be deleted\n{}{DRY_RUN_NOTICE}", cell(name), effect::text(effect, Run::Dry))
     },
-    names: |dry_run| affected_uids(&dry_run.would_change),
+    names: |dry_run| vec![dry_run.name.to_string()],
 };
 
 /// Shows which agents match and which would change.
@@ -84,24 +119,41 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
     context.show(&reply, PREVIEW)
 }
 
-/// Lifts a quarantine or reverts a group.
-pub(super) async fn change(
-    context: &CommandContext,
-    args: ActionArgs,
-    endpoint: Endpoint<1, Group, ChangeQuery, ()>,
-) -> Result<(), CliError> {
-    let reply = context.client.call(endpoint.at([&args.name]).query(&args.query())).await?;
-    if args.dry_run { dry_run::show(context, reply, None) } else { context.show(&reply, CHANGED) }
+/// Lifts a quarantine.
+pub(super) async fn lift(context: &CommandContext, args: LiftArgs) -> Result<(), CliError> {
+    let call = LIFT_QUARANTINE.at([&args.name]).query(&args.overrides.query(args.effect));
+    context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
 }
 
-/// Deletes a group.
-pub(super) async fn delete(context: &CommandContext, args: ActionArgs) -> Result<(), CliError> {
-    let call = DELETE_GROUP.at([&args.name]).query(&args.query());
-    if args.dry_run {
-        return context.show(&context.client.call(call.returning()).await?, DELETE_DRY_RUN);
+/// Returns a group to an earlier version.
+pub(super) async fn revert(context: &CommandContext, args: RevertArgs) -> Result<(), CliError> {
+    let ChangeQuery { dry_run, max_affected, .. } = args.effect.query();
+    let call = REVERT_GROUP.at([&args.name]).query(&RevertQuery { dry_run, max_affected, to: args.to });
+    context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
+}
+
+/// Deletes a group. A dry run comes first, because the answer to the deletion has no body.
+pub(super) async fn delete(context: &CommandContext, args: DeleteArgs) -> Result<(), CliError> {
+    let mut query = args.overrides.query(args.effect);
+    let dry_run = DELETE_GROUP.at([&args.name]).query(&ChangeQuery { dry_run: Some(true), ..query.clone() });
+    let dry_run = context.client.call(dry_run.returning::<DeleteDryRun>()).await?;
+    if args.effect.dry_run {
+        return context.show(&dry_run, DELETE_DRY_RUN);
     }
-    context.client.call(call).await?;
-    show_deleted(context, args.name)
+    let effect = &dry_run.body.effect;
+    let needs_confirmation = args.needs_confirmation(effect);
+    if needs_confirmation {
+        print_note(effect::text(effect, Run::Dry).trim_end());
+        bulk::ask(context, format!("{} would be deleted", args.name), "--yes")?;
+        // The group may have grown since the dry run. Allow only as many agents as were confirmed.
+        query.max_affected.get_or_insert(effect.changed + effect.unmanaged + effect.offline);
+    }
+    context.client.call(DELETE_GROUP.at([&args.name]).query(&query)).await?;
+    show_deleted(context, args.name)?;
+    if context.output.is_human_readable() && !needs_confirmation {
+        print(&effect::text(effect, Run::Real))?;
+    }
+    Ok(())
 }
 
 fn preview_text(preview: &GroupPreview, options: &RenderOptions) -> String {
@@ -113,15 +165,12 @@ fn preview_text(preview: &GroupPreview, options: &RenderOptions) -> String {
         .column("CHANGES", |item| yes_no(item.changes))
         .column("FROM", |item| optional(item.from.as_ref()))
         .column("TO", |item| optional(item.to.as_ref()));
-    let diff_hints: BTreeSet<_> =
-        preview.items.iter().filter_map(|item| diff_hint(item.from.as_ref(), item.to.as_ref())).collect();
     format!(
-        "{}{} would match {}, {} would change\n{}{}{}",
+        "{}{} would have {}\n{}{}{}",
         table.render("no agent would belong to it or change"),
         cell(&preview.name),
         agents_text(preview.matched),
-        agents_text(preview.would_change),
-        String::from_iter(diff_hints),
+        effect::text(&preview.effect, Run::Dry),
         empty::hint(&preview.name, preview.matched, &preview.taken_by),
         warnings_text(&preview.warnings),
     )

@@ -1,14 +1,13 @@
 //! Tests of the requests and output of `ampora groups`.
 
-use ampora_rest::changes::WouldChange;
+use ampora_rest::changes::{Effect, EndedRollout};
 use ampora_rest::groups::{GroupVersion, GroupWindow, Quarantine};
+use ampora_rest::rollouts::RolloutState;
 use ampora_time::WallTime;
 use clap::Parser;
 use insta::assert_snapshot;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
-use super::dry_run::{DRY_RUN, DryRun};
 use super::*;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
@@ -34,14 +33,50 @@ const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now: WallTime::ZE
 fn body_contains_only_the_given_options() {
     assert_eq!(parse(&["--selector", "*"]), Ok(json!({"selector": "*"})));
     assert_eq!(
-        parse(&["--priority", "-3", "--config", "edge@2", "--pace", "all-at-once", "--max-affected", "0",]),
+        parse(&["--priority", "-3", "--config", "edge@2", "--pace", "all-at-once"]),
         Ok(json!({
             "priority": -3, "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once",
-            "max_affected": 0,
         }))
     );
     assert_eq!(parse(&["--config", "edge"]), Ok(json!({"configuration": {"name": "edge"}})));
     assert_eq!(parse(&["--no-config"]), Ok(json!({"configuration": null})));
+    assert_eq!(parse(&["--no-plan"]), Ok(json!({"plan": null})));
+    let stages = json!([{"percent": 10, "soak_seconds": 60}, {"percent": 100, "soak_seconds": 60}]);
+    assert_eq!(parse(&["--stages", "10,100", "--soak", "1m"]), Ok(json!({"plan": {"stages": stages}})));
+}
+
+#[test]
+fn options_of_the_change_are_sent_in_the_query() {
+    let words = "groups put g --dry-run --max-affected 0 --now outage --replaces 7,8 --replaces 9";
+    let GroupsCommand::Put(args) = TestCli::parse_from(words.split(' ')).command else {
+        panic!("expected `groups put`");
+    };
+    let query = json!({"dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9"});
+    assert_eq!(json!(args.overrides.query(args.effect)), query);
+}
+
+#[test]
+fn deletion_asks_unless_an_option_allows_its_consequences() {
+    let asks = |options: &str, effect: &Effect| {
+        let words = format!("groups delete g {options}");
+        let GroupsCommand::Delete(args) = TestCli::parse_from(words.split_whitespace()).command else {
+            panic!("expected `groups delete`");
+        };
+        args.needs_confirmation(effect)
+    };
+    let ending_as = |state| {
+        let ended = EndedRollout { rollout: "7".to_owned(), started_by: "ada".into(), group: "g".into(), state };
+        Effect { ends: vec![ended], ..Effect::default() }
+    };
+    let options = ["", "--max-affected 5", "--replaces 7", "--replaces 8", "--yes"];
+    for (effect, expected) in [
+        (Effect { changed: 50, ..Effect::default() }, [false; 5]),
+        (Effect { unmanaged: 1, ..Effect::default() }, [true, false, true, true, false]),
+        (ending_as(RolloutState::RollingBack), [true, true, false, true, false]),
+        (ending_as(RolloutState::Succeeded), [false; 5]),
+    ] {
+        assert_eq!(options.map(|options| asks(options, &effect)), expected, "{effect:?}");
+    }
 }
 
 #[test]
@@ -50,6 +85,10 @@ fn invalid_options_are_rejected() {
         (&[][..], "nothing to change"),
         (&["--dry-run"], "nothing to change"),
         (&["--max-affected", "1"], "nothing to change"),
+        (&["--now", "outage"], "nothing to change"),
+        (&["--priority", "1", "--now", ""], "a value is required for '--now"),
+        (&["--stages", "100", "--no-plan"], "cannot be used with '--no-plan'"),
+        (&["--soak", "1m"], "--stages"),
         (&["--pace", "fast"], "invalid value 'fast' for '--pace"),
         (&["--config", "edge", "--no-config"], "cannot be used with '--no-config'"),
         (&["--config", "edge@0"], "invalid value 'edge@0' for '--config"),
@@ -75,11 +114,14 @@ fn group() -> Group {
         confirmed: 1,
         disconnected: 0,
         dry_run: None,
+        effect: None,
         failed: 1,
+        latest_rollout: Some("42".to_owned()),
         matched: 3,
         name: "prod".into(),
         next: None,
         pace: Pace::AllAtOnce,
+        plan: None,
         previous: None,
         priority: 10,
         quarantined: None,
@@ -100,12 +142,17 @@ fn group() -> Group {
 
 fn rolling_out() -> Group {
     let window = Some(GroupWindow { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
-    Group { configuration: Some(version("edge", 3)), next: Some(version("edge", 3)), window, ..group() }
+    let next = Some(version("edge", 3));
+    Group { configuration: next.clone(), next, rollout: Some("42".to_owned()), window, ..group() }
+}
+
+fn with_effect() -> Group {
+    Group { effect: Some(Effect { changed: 2, ..Effect::default() }), ..rolling_out() }
 }
 
 #[test]
 fn put_reports_how_many_agents_match_and_change() {
-    assert_snapshot!(rendered(CREATED, &group()));
+    assert_snapshot!(rendered(CREATED, &with_effect()));
     let unassigned = Group { configuration: None, settled: None, ..group() };
     assert!(put_text(&unassigned, "changed").contains("nothing is assigned"));
 }
@@ -113,7 +160,7 @@ fn put_reports_how_many_agents_match_and_change() {
 #[test]
 fn warnings_come_last() {
     let group = Group { warnings: Some(vec!["agents decide".to_owned()]), ..group() };
-    let dry_run = (DRY_RUN.text)(&DryRun { group: group.clone(), from: None }, &OPTIONS);
+    let dry_run = dry_run_text(&group).replace(DRY_RUN_NOTICE, "");
     for text in [put_text(&group, "changed"), details_text(&group, &OPTIONS), dry_run] {
         assert!(text.ends_with("warning: agents decide\n"), "{text}");
     }
@@ -148,16 +195,21 @@ fn quarantined_versions_and_offline_agents_are_marked() {
 }
 
 #[test]
-fn dry_run_lists_affected_agents_and_counts_the_rest() {
-    let would_change = Some(WouldChange { agents: [1, 2].map(Uuid::from_u128).into(), count: 3, disconnected: 0 });
-    assert_snapshot!(rendered(DRY_RUN, &DryRun { group: Group { would_change, ..group() }, from: None }));
+fn dry_run_shows_the_effect() {
+    assert_snapshot!(rendered(DRY_RUN, &with_effect()));
 }
 
 #[test]
-fn dry_run_names_the_command_that_compares_the_versions() {
-    let text = |name| rendered(DRY_RUN, &DryRun { group: group(), from: Some(version(name, 1)) });
-    assert!(text("edge").contains("ampora configs diff edge 1 2\n"));
-    assert!(!text("other").contains("configs diff"));
+fn details_show_the_standing_plan() {
+    let plan = json!({
+        "stages": [
+            {"name": "canary", "selector": "ring=0", "soak_seconds": 600, "advance": "manual"},
+            {"percent": 100},
+        ],
+        "on_gate": "pause",
+        "window": {"days": ["mon", "tue"], "from": "22:00", "to": "04:00", "time_zone": "Europe/Berlin"},
+    });
+    assert_snapshot!(rendered(DETAILS, &Group { plan: serde_json::from_value(plan).unwrap(), ..group() }));
 }
 
 #[test]

@@ -3,8 +3,11 @@
 use ampora_rest::rollouts::{Gate, Rollout, RolloutPreview, RolloutStage, StageState};
 
 use crate::client::cells::{cell, joined, optional};
+use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
+use crate::client::plan::{coverage, stage_title, window_text};
 use crate::client::table::Table;
-use crate::client::text::{RenderOptions, counted};
+use crate::client::text::RenderOptions;
+use crate::client::times::duration_text;
 
 /// The width of a progress bar, in characters.
 const BAR_WIDTH: u64 = 10;
@@ -12,26 +15,12 @@ const BAR_WIDTH: u64 = 10;
 /// Maximum number of example agents that a preview lists for each stage.
 const EXAMPLES_MAX: usize = 3;
 
-/// Formats the number of a stage, and its name if it has one.
-fn stage_title(position: usize, name: Option<&str>) -> String {
-    name.filter(|name| !name.is_empty()).map_or_else(|| position.to_string(), |name| format!("{position} {name}"))
-}
-
-/// Formats the selector of a stage, or else its percentage.
-fn coverage(selector: Option<&str>, percent: Option<u32>) -> String {
-    selector.map_or_else(|| format!("{}%", percent.unwrap_or(0)), str::to_owned)
-}
-
 /// Returns the lines for the rollout's change window and for the gates of its current stage.
 ///
 /// The change window sets the hours in which the rollout makes offers. Each gate limits the number of agents that may
 /// fail in one way.
 pub(super) fn plan_lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
-    let mut lines = Vec::new();
-    if let Some(window) = &rollout.window {
-        let [from, to, zone] = [&*window.from, &window.to, &window.time_zone].map(cell);
-        lines.push(("window", format!("{} {from}-{to} {zone}", joined(&window.days, ","))));
-    }
+    let mut lines = Vec::from_iter(rollout.window.as_ref().map(|window| ("window", window_text(window))));
     if let Some(gates) = rollout.stages.iter().rev().find_map(|stage| stage.gates.as_ref()) {
         let gates = [
             (Gate::Failed, &gates.failed),
@@ -54,8 +43,7 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
         .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
         .column("STATE", |(_, stage)| &stage.state)
         .column("CONFIRMED", |(_, stage)| once_opened(stage, progress_bar(stage)))
-        .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed)))
-        .column("UNHEALTHY", |(_, stage)| once_opened(stage, cell(stage.unhealthy)))
+        .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed.saturating_add(stage.unhealthy))))
         .column("SILENT", |(_, stage)| once_opened(stage, cell(stage.silent)))
         .render_as_section()
 }
@@ -74,17 +62,17 @@ pub(super) fn preview_text(preview: &RolloutPreview, options: &RenderOptions) ->
         .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
         .column("AGENTS", |(_, stage)| stage.agents)
         .column("DISCONNECTED", |(_, stage)| stage.disconnected)
-        .column("SOAK", |(_, stage)| format!("{}s", stage.soak_seconds))
+        .column("SOAK", |(_, stage)| duration_text(stage.soak_seconds.into()))
         .column("ADVANCE", |(_, stage)| &stage.advance)
         .column("EXAMPLES", |(_, stage)| {
             joined(stage.examples.iter().take(EXAMPLES_MAX).map(|agent| cell(&agent.name)), ", ")
         });
     format!(
-        "{} of {} would change to {}, starting {}\n{}",
-        counted(preview.would_change.count as u64, "agent", "agents"),
+        "{} would change from {} to {}\n{}\n{}{DRY_RUN_NOTICE}",
         cell(&preview.group),
+        preview.from.as_ref().map_or_else(|| "no configuration".to_owned(), cell),
         cell(&preview.to),
-        preview.starts_at.as_ref().map_or_else(|| "now".to_owned(), cell),
-        table.render_as_section()
+        table.render_as_section(),
+        effect::text(&preview.effect, Run::Dry),
     )
 }
