@@ -1,5 +1,7 @@
 # Keeps a cluster in line with the directory `fleet`. Copy this file to .github/workflows/ampora.yml.
-# It needs a runner that has `ampora` and reaches the admin listener, the variable AMPORA_URL, and the secret AMPORA_TOKEN.
+# It needs a runner that has `ampora` and reaches the admin listener, the variable AMPORA_URL, and two secrets:
+# AMPORA_VIEWER_TOKEN in the repository, and AMPORA_OPERATOR_TOKEN in the environment `production`. Restrict that environment to
+# the branch `main`, so that a pull request cannot change the fleet.
 name: ampora
 
 on:
@@ -19,7 +21,7 @@ env:
   AMPORA_URL: ${{ vars.AMPORA_URL }}
 
 jobs:
-  plan:
+  preview:
     # Pull requests from forks get no secrets.
     if: github.event.pull_request.head.repo.full_name == github.repository
     runs-on: self-hosted
@@ -27,7 +29,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: ampora apply -f fleet --prune --max-affected 500 --dry-run
         env:
-          AMPORA_TOKEN: ${{ secrets.AMPORA_TOKEN }}
+          AMPORA_TOKEN: ${{ secrets.AMPORA_VIEWER_TOKEN }}
 
   apply:
     if: github.event_name == 'push'
@@ -37,4 +39,4 @@ jobs:
       - uses: actions/checkout@v5
       - run: ampora apply -f fleet --prune --max-affected 500 --comment "$GITHUB_SHA"
         env:
-          AMPORA_TOKEN: ${{ secrets.AMPORA_TOKEN }}
+          AMPORA_TOKEN: ${{ secrets.AMPORA_OPERATOR_TOKEN }}
