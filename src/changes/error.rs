@@ -33,7 +33,7 @@ pub enum ChangeError {
     NothingToPreview(Arc<str>),
     #[error("the files of a version must not exceed {BODY_BYTES_MAX} bytes in total")]
     FilesTooLarge,
-    #[error("{0}; set \"allow_empty\": true to confirm")]
+    #[error("{0}")]
     Empty(String),
     /// The file with this index and name has a syntax error.
     #[error("{name}{}{}", if name.is_empty() { "" } else { ": " }, file.error)]
@@ -43,9 +43,9 @@ pub enum ChangeError {
     Content { detail: String, errors: Vec<ProblemDetail> },
     #[error("group {group} lacks variables that {version} uses: {}", names.join(", "))]
     VariablesMissing { group: Arc<str>, version: GroupVersion, names: Vec<String> },
-    #[error("{version} uses components that connected agents of {group} lack; set \"allow_missing\": true to confirm")]
+    #[error("{version} uses components that connected agents of {group} lack")]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
-    #[error("{agents} agents would change, {max} are allowed")]
+    #[error("{agents} {} would change, and the limit is {max}", if *agents == 1 { "agent" } else { "agents" })]
     TooManyAffected { agents: usize, max: usize },
     /// The selector of the stage with this index matches no member.
     #[error("stage {} matches no agent of group {group}", index + 1)]

@@ -87,7 +87,7 @@ codes! {
     /// No dispatch has this ID.
     DispatchNotFound = "dispatch_not_found", NOT_FOUND, false, "no such dispatch";
     /// An empty configuration leaves collectors without pipelines, so it must be allowed
-    /// explicitly.
+    /// with `allow_empty`.
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
     /// The token's role does not allow this.
     Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";

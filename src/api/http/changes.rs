@@ -85,5 +85,6 @@ fn at_position(pointer: String, (line, column): (usize, usize), detail: String) 
 
 fn describe_missing(MissingComponent { agents, examples, kind, r#type: name }: &MissingComponent) -> ProblemDetail {
     let examples: Vec<_> = examples.iter().map(ToString::to_string).collect();
-    at("/configuration", format!("{agents} agents lack the {kind} {name}, such as {}", examples.join(", ")))
+    let lack = if *agents == 1 { "agent lacks" } else { "agents lack" };
+    at("/configuration", format!("{agents} {lack} the {kind} {name}, such as {}", examples.join(", ")))
 }

@@ -67,11 +67,12 @@ impl Recipients {
     /// Returns 409 `too_many_affected` if it does.
     pub(super) fn check_max_affected(&self, max_affected: Option<usize>) -> Result<(), Problem> {
         let eligible = self.agents.len();
+        let agents = if eligible == 1 { "agent" } else { "agents" };
         match max_affected {
             Some(max) if eligible > max => Err(Problem::at(
                 Code::TooManyAffected,
                 "/max_affected",
-                format_args!("{eligible} agents would get this, {max} are allowed"),
+                format_args!("{eligible} {agents} would get this, and the limit is {max}"),
             )),
             Some(_) | None => Ok(()),
         }

@@ -110,7 +110,7 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     let restart = |max: usize| json!({"action": {"restart": {}}, "target": {"selector": "*"}, "max_affected": max});
     let refused = post_dispatch(&app, restart(2)).await;
     let refused = refused.problem(409, "too_many_affected");
-    assert_eq!(refused["detail"], "3 agents would get this, 2 are allowed");
+    assert_eq!(refused["detail"], "3 agents would get this, and the limit is 2");
     let dry_run = app.write(Method::POST, "/dispatches?dry_run=true").json(&restart(3)).send().await.ok(200);
     assert_eq!(
         dry_run,
