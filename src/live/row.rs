@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{ReleaseRef, Role};
-use ampora_rest::agents::{AgentRow, ConfigCondition, DesiredVersion, RowConfig, RowHealth};
+use ampora_rest::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
 
 use super::index::IndexedAgent;
 
@@ -17,7 +17,6 @@ pub fn desired_version(version: &ReleaseRef) -> DesiredVersion {
 /// Returns the row as a role may see it, without labels. `component` is the failing component.
 pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> AgentRow {
     let description = &agent.visible_to(role).description;
-    let has_failed = agent.config == ConfigCondition::Failed;
     AgentRow {
         instance_uid: agent.uid,
         name: Arc::clone(&description.name),
@@ -33,7 +32,8 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
         config: RowConfig {
             why: agent.config,
             desired: agent.assignment.desired.as_ref().map(desired_version),
-            error: if has_failed { Arc::clone(&agent.redacted.config.error) } else { Arc::default() },
+            withheld: agent.assignment.withheld.as_ref().map(desired_version),
+            error: agent.config_error().cloned().unwrap_or_default(),
         },
         group: agent.assignment.group.clone(),
         labels: BTreeMap::new(),

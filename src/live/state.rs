@@ -1,11 +1,12 @@
 //! The state of an agent and of its configuration, as pure functions of the replicated fleet and the time.
 
+use std::sync::Arc;
+
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{AgentRecord, ReleaseReason, ReleaseRef, Session};
+use ampora_raft::records::{Admission, AgentRecord, ReleaseReason, ReleaseRef, RolloutState, Session};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::{FleetTime, WallTime};
-use ampora_view::confirmed::{accepts_config, is_confirmed, reports_status};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
 const RECONNECT_GRACE_MS: u64 = 30_000;
@@ -75,17 +76,24 @@ pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
 
 /// Returns whether an agent runs the version that it should, or why it does not.
 pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> ConfigCondition {
-    match (&desired.version, why_withheld(record, desired, fleet)) {
-        (None, None) => ConfigCondition::Unmanaged,
-        _ if !accepts_config(record) => ConfigCondition::NoCapability,
-        (None, Some(withheld)) => withheld,
-        (Some(version), withheld) if is_confirmed(record, version.hash) => {
+    let is_assigned = desired.group.as_ref().is_some_and(|group| group.assigned.is_some());
+    let withheld = why_withheld(record, desired, fleet);
+    match &desired.version {
+        version if !is_assigned && version.as_ref().is_none_or(|way_back| record.runs(way_back.hash)) => {
+            ConfigCondition::Unmanaged
+        }
+        _ if !record.accepts_config() => ConfigCondition::NoCapability,
+        _ if desired.has_failed => ConfigCondition::Failed,
+        Some(version) if record.runs(version.hash) => {
             let condition = evidence(record, version);
             withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
         }
-        (Some(version), _) if record.config.failed_hash == Some(version.hash) => ConfigCondition::Failed,
-        (Some(_), _) if state == AgentState::Connected => ConfigCondition::Applying,
-        (Some(_), _) => ConfigCondition::Offline,
+        Some(version) if record.config.failed_hash == Some(version.hash) => ConfigCondition::Failed,
+        version => {
+            let pending =
+                if state == AgentState::Connected { ConfigCondition::Applying } else { ConfigCondition::Offline };
+            withheld.filter(|_| version.is_none()).unwrap_or(pending)
+        }
     }
 }
 
@@ -93,24 +101,52 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, 
 fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
     if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines)) {
         ConfigCondition::Diverged
-    } else if reports_status(record) {
+    } else if record.reports_status() {
         ConfigCondition::Current
     } else {
         ConfigCondition::Unknown
     }
 }
 
-/// Returns the reason why an agent is not offered the version that was last assigned to its group, if there is one.
+/// Returns the release that is assigned to the agent's group, if the agent is not offered it. After a restore, that is
+/// unknown until the agent has said what it runs.
+pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let is_offered = desired.version.as_ref().is_some_and(|version| version.hash == assigned.hash);
+    (!is_offered && !record.course.is_unverified).then_some(assigned)
+}
+
+/// Returns the reason why a release is [`withheld`] from an agent on which it has not failed.
 fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
-    let group = desired.group.as_deref()?;
-    let assigned = group.assigned()?;
-    if desired.version.as_ref().map(|version| version.hash) == Some(assigned.hash) {
-        None
-    } else if !record.can_run(assigned) {
-        Some(ConfigCondition::WrongKind)
-    } else if fleet.is_next_quarantined(group) {
-        Some(ConfigCondition::Quarantined)
+    let (assigned, group) = (withheld(record, desired)?, desired.group.as_deref()?);
+    let open = fleet.open_rollout(&group.name).filter(|open| open.is_active());
+    let is_unknown_to_backup = group.admission == Admission::Restored && record.course.release.is_none();
+    let is_held = is_unknown_to_backup && !record.is_unconfigured();
+    Some(if !record.can_run(assigned) {
+        ConfigCondition::WrongKind
+    } else if fleet.assigned_quarantine(group).is_some() {
+        ConfigCondition::Quarantined
+    } else if open.is_some_and(|open| open.state == RolloutState::Running || !is_held) {
+        ConfigCondition::Waiting
     } else {
-        Some(ConfigCondition::Waiting)
-    }
+        ConfigCondition::Held
+    })
+}
+
+/// Returns the error that explains [`ConfigCondition::Failed`]. `has_failed` is [`Desired::has_failed`]; the agent may
+/// then have reported success with its way back since.
+pub fn config_error(record: &AgentRecord, has_failed: bool) -> &Arc<str> {
+    let failure = record.trial().and_then(|trial| trial.failure.as_ref()).filter(|_| has_failed);
+    failure.map_or(&record.config.error, |failure| &failure.message)
+}
+
+/// Returns `true` if the agent keeps the release of a withdrawn rollout, because there is nothing else to offer it and
+/// no other rollout is on its way.
+pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bool {
+    let trial = record.trial().filter(|trial| record.course.release == Some(trial.release));
+    let open = || desired.group.as_ref().and_then(|group| fleet.open_rollout(&group.name));
+    desired.version.is_none()
+        && !record.course.is_unverified
+        && trial.and_then(|trial| fleet.rollout_of(trial)).is_some_and(|rollout| rollout.is_withdrawn())
+        && open().is_none_or(|open| !open.is_active())
 }

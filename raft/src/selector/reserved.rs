@@ -4,7 +4,7 @@ use super::{Expr, Key, Selector, Term};
 
 /// A key that a filter does not read as the name of a label. See `docs/selectors.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
-#[strum(serialize_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum ReservedKey {
     /// The combined state and health.
     State,
@@ -16,6 +16,8 @@ pub enum ReservedKey {
     Configuration,
     /// The number of the latest rollout of the agent's group.
     Rollout,
+    /// The number of the rollout in which the agent has failed or become unhealthy.
+    FailedIn,
     /// The redacted error of the configuration, or else of the health report.
     Error,
     /// Searches name, uid and type. It has no value of its own.

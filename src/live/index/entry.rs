@@ -9,8 +9,8 @@ use ampora_raft::records::{AgentRecord, Group, ReleaseRef, Role};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::WallTime;
 
-use super::{AgentIndex, Trigrams};
-use crate::state::{StateContext, condition, config_condition};
+use super::Trigrams;
+use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,6 +46,12 @@ const _: () = assert!(size_of::<IndexedAgent>() <= 144);
 pub struct Assignment {
     pub group: Option<Arc<str>>,
     pub desired: Option<ReleaseRef>,
+    /// The group's release, if the agent is not offered it.
+    pub withheld: Option<ReleaseRef>,
+    /// Whether the group's release has failed on the agent.
+    pub has_failed: bool,
+    /// Whether the agent keeps a withdrawn release for lack of a way back.
+    pub is_stranded: bool,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
 }
@@ -67,14 +73,13 @@ impl Assignments {
 
 impl IndexedAgent {
     pub(super) fn new(
-        index: &AgentIndex,
+        fleet: &Fleet,
         record: &Arc<AgentRecord>,
         redacted: Arc<AgentRecord>,
         group: Option<&Arc<Group>>,
         context: StateContext,
         assignments: &mut Assignments,
     ) -> Self {
-        let fleet = &index.fleet;
         let state = context.state(fleet, record);
         let desired = fleet.desired_in(group.cloned(), record);
         Self {
@@ -94,8 +99,11 @@ impl IndexedAgent {
             config: config_condition(record, &desired, fleet, state),
             assignment: assignments.intern(Assignment {
                 group: group.map(|group| Arc::clone(&group.name)),
+                withheld: withheld(record, &desired).cloned(),
+                has_failed: desired.has_failed,
+                is_stranded: is_stranded(record, &desired, fleet),
                 desired: desired.version,
-                rollout: group.and_then(|group| index.rollouts.get(&group.name)).copied(),
+                rollout: group.and_then(|group| group.rollout),
             }),
             owner: context.session(fleet, record).map(|session| session.node),
             silent_since: fleet.silence(record).map(|silence| silence.since),
@@ -115,12 +123,15 @@ impl IndexedAgent {
         if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
     }
 
+    /// Returns the agent's redacted configuration error, if its configuration has failed.
+    pub(crate) fn config_error(&self) -> Option<&Arc<str>> {
+        (self.config == ConfigCondition::Failed).then(|| config_error(&self.redacted, self.assignment.has_failed))
+    }
+
     /// Returns the agent's redacted configuration error, or else its health error.
     pub fn error(&self) -> Option<&Arc<str>> {
-        let record = &self.redacted;
-        let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);
-        let unhealthy = record.health.iter().filter(|health| !health.healthy);
-        let mut errors = config.into_iter().chain(unhealthy.map(|health| &health.last_error));
+        let unhealthy = self.redacted.health.iter().filter(|health| !health.healthy);
+        let mut errors = self.config_error().into_iter().chain(unhealthy.map(|health| &health.last_error));
         errors.find(|error| !error.is_empty())
     }
 

@@ -14,7 +14,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use ampora_raft::fleet::{Fleet, changed_keys};
-use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
+use ampora_raft::ids::{InstanceUid, NodeId, ReleaseId};
 use ampora_raft::records::{AgentRecord, Group};
 use ampora_rest::agents::{Condition, ConfigCondition};
 use ampora_time::FleetTime;
@@ -46,8 +46,6 @@ pub struct AgentIndex {
     /// This node's ID while it is starting; see [`StateContext::starting_node`].
     starting_node: Option<NodeId>,
     agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
-    /// The latest rollout of each group.
-    rollouts: Map<Arc<str>, RolloutId, LEAF_SIZE>,
     by_condition: [usize; Condition::ALL.len()],
     by_config: [usize; ConfigCondition::ALL.len()],
     by_owner: BTreeMap<NodeId, usize>,
@@ -57,16 +55,41 @@ pub struct AgentIndex {
     problems: Problems,
 }
 
-/// The changes of groups between two states.
+/// The changes of groups and rollouts between two states.
 #[derive(Default)]
 struct GroupChanges {
     /// Groups whose members may have a different desired configuration.
     assignments: BTreeSet<Arc<str>>,
     /// The new record of each group that was created or whose selector or priority changed. `None` for a deleted group.
     memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
+    /// The releases of the rollouts that changed. An agent follows the rollout of its trial even outside its group.
+    releases: BTreeSet<ReleaseId>,
 }
 
 impl GroupChanges {
+    fn between(old: &Fleet, new: &Fleet) -> Self {
+        let mut changes = Self::default();
+        for name in new.changed_groups(old) {
+            let records = [old.group(&name), new.group(&name)];
+            let [before, after] = records.map(|group| group.map(|group| (&group.selector, group.priority)));
+            if before != after {
+                changes.memberships.insert(Arc::clone(&name), records[1].cloned());
+            }
+            changes.assignments.insert(name);
+        }
+        for id in new.changed_rollouts(old) {
+            let [before, after] = [old.rollout(id), new.rollout(id)];
+            if before.map(|rollout| rollout.revision) != after.map(|rollout| rollout.revision) {
+                changes.releases.extend(after.or(before).map(|rollout| rollout.to.id));
+            }
+        }
+        changes
+    }
+
+    fn is_empty(&self) -> bool {
+        self.assignments.is_empty() && self.releases.is_empty()
+    }
+
     /// Returns `true` if the agent may now belong to a different group.
     fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
@@ -77,6 +100,7 @@ impl GroupChanges {
     fn may_affect(&self, agent: &IndexedAgent) -> bool {
         agent.assignment.group.as_ref().is_some_and(|name| self.assignments.contains(name))
             || self.may_change_group(agent)
+            || agent.record.trial().is_some_and(|trial| self.releases.contains(&trial.release))
     }
 }
 
@@ -94,19 +118,19 @@ impl AgentIndex {
 
     /// Returns a copy of this index, updated to the later state `fleet`.
     ///
-    /// The cost is proportional to the number of changed agents. If a group or a node has changed, the update also
+    /// The cost is proportional to the number of changed agents. If a group, a rollout or a node has changed, the update also
     /// takes one pass over all agents.
     pub fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
         let mut next =
             Self { fleet: fleet.clone(), applied_index, starting_node: context.starting_node, ..self.clone() };
-        let group_changes = next.compare_groups(&self.fleet);
+        let group_changes = GroupChanges::between(&self.fleet, fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.awaiting_reconnect == 0 {
             next.checked_at = context.fleet_time;
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);
-        if is_check_due || nodes_changed || !group_changes.assignments.is_empty() {
+        if is_check_due || nodes_changed || !group_changes.is_empty() {
             let affected = self.agents(None).filter(|agent| {
                 group_changes.may_affect(agent)
                     || (nodes_changed || agent.is_awaiting_reconnect()) && agent.is_outdated(fleet, context)
@@ -127,40 +151,11 @@ impl AgentIndex {
                     None => fleet.group_of(record),
                 };
                 let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
-                IndexedAgent::new(&next, record, redacted, group, context, &mut assignments)
+                IndexedAgent::new(fleet, record, redacted, group, context, &mut assignments)
             });
             next.replace(uid, new.map(Arc::new));
         }
         next
-    }
-
-    /// Finds the groups that changed since `old`, and updates their latest rollouts.
-    fn compare_groups(&mut self, old: &Fleet) -> GroupChanges {
-        let mut changes = GroupChanges::default();
-        for name in self.fleet.changed_groups(old) {
-            let records = [old.group(&name), self.fleet.group(&name)];
-            let [before, after] = records.map(|group| group.map(|group| (&group.selector, group.priority)));
-            if before != after {
-                changes.memberships.insert(Arc::clone(&name), records[1].cloned());
-            }
-            changes.assignments.insert(name);
-        }
-        for id in self.fleet.changed_rollouts(old) {
-            match (old.rollout(id), self.fleet.rollout(id)) {
-                (Some(before), Some(after)) if before.state == after.state => {}
-                (_, Some(rollout)) => {
-                    let latest = self.rollouts.get_or_insert_cow(Arc::clone(&rollout.group), || id);
-                    *latest = id.max(*latest);
-                    changes.assignments.insert(Arc::clone(&rollout.group));
-                }
-                (Some(removed), None) if self.rollouts.get(&removed.group) == Some(&id) => {
-                    self.rollouts.remove_cow(&removed.group);
-                    changes.assignments.insert(Arc::clone(&removed.group));
-                }
-                (_, None) => {}
-            }
-        }
-        changes
     }
 
     /// Replaces an agent's entry, or removes it if `new` is `None`, and updates all counts.

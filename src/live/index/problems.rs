@@ -16,10 +16,10 @@ use super::{AgentIndex, IndexedAgent, LEAF_SIZE};
 /// The maximum number of agent groups listed for a problem.
 const GROUPS_MAX: usize = 10;
 
-/// A problem of an agent. An agent is counted only for the first kind that applies.
+/// A problem of an agent. An agent is counted only for the first kind that applies, and for `Stranded`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
-    /// The desired version failed on the agent.
+    /// The group's version, or the way back, failed on the agent.
     ConfigFailed,
     /// The agent reports bad health.
     Unhealthy,
@@ -29,6 +29,10 @@ pub enum ProblemKind {
     Diverged,
     /// The agent has a desired version but accepts no remote configuration.
     NoCapability,
+    /// The agent keeps what it runs until an operator starts a rollout.
+    Held,
+    /// The agent keeps a withdrawn release for lack of a way back.
+    Stranded,
 }
 
 impl ProblemKind {
@@ -77,9 +81,14 @@ pub(super) struct Problems {
 impl Problems {
     /// Adds an agent if `delta` is 1, and removes it if `delta` is -1.
     pub(super) fn update(&mut self, agent: &IndexedAgent, delta: isize) {
-        let Some((cause, since)) = Cause::of(agent) else {
-            return;
-        };
+        let is_stranded = agent.assignment.is_stranded && agent.condition != Condition::Disconnected;
+        let stranded = (Cause { kind: ProblemKind::Stranded, pattern: None }, agent.record.last_change);
+        for (cause, since) in Cause::of(agent).into_iter().chain(is_stranded.then_some(stranded)) {
+            self.count(agent, cause, since, delta);
+        }
+    }
+
+    fn count(&mut self, agent: &IndexedAgent, cause: Cause, since: WallTime, delta: isize) {
         let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
         let size = adjust_count(&mut self.agent_counts, cause.clone(), delta);
         self.ranking.remove_cow(&rank(size.saturating_add_signed(-delta)));
@@ -138,6 +147,7 @@ impl Cause {
             (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since?),
             (_, ConfigCondition::Diverged) => (ProblemKind::Diverged, record.last_change),
             (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change),
+            (_, ConfigCondition::Held) => (ProblemKind::Held, record.last_change),
             (_, _) => return None,
         };
         let message = agent.error().filter(|_| kind.is_error());
@@ -153,6 +163,8 @@ impl Cause {
             ProblemKind::Silent => "state=stale, config!=failed",
             ProblemKind::Diverged => "config=diverged, state in (healthy, unknown)",
             ProblemKind::NoCapability => "config=no_capability, state in (healthy, unknown)",
+            ProblemKind::Held => "config=held, state in (healthy, unknown)",
+            ProblemKind::Stranded => "config=stranded, state!=disconnected",
         };
         let test = match &self.pattern {
             Some(pattern) if pattern.contains('*') => Test::Like(shorten(pattern).into()),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ampora_raft::records::{AgentRecord, Description, Label};
+use ampora_raft::records::{AgentRecord, Description, Failure, Label};
 use ampora_view::redact;
 
 use super::IndexedAgent;
@@ -42,6 +42,11 @@ impl Redactor {
             }
         }
         redacted.config.error = self.redact_text(&record.config.error);
+        if let Some(failure) = record.trial().and_then(|trial| trial.failure.as_ref())
+            && let Some(trial) = &mut Arc::make_mut(&mut redacted.course).trial
+        {
+            trial.failure = Some(Box::new(Failure { message: self.redact_text(&failure.message), ..**failure }));
+        }
         if let Some(health) = &mut redacted.health {
             health.status = self.redact_text(&health.status);
             health.last_error = self.redact_text(&health.last_error);

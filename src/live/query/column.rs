@@ -37,6 +37,9 @@ impl Column {
                 format!("{}@{}", desired.configuration, desired.version).into()
             }
             Self::Reserved(ReservedKey::Rollout) => agent.assignment.rollout?.to_string().into(),
+            Self::Reserved(ReservedKey::FailedIn) => {
+                agent.record.trial().filter(|trial| trial.failure.is_some())?.rollout?.to_string().into()
+            }
             Self::Reserved(ReservedKey::Error) => Cow::Borrowed(agent.error()?),
             Self::Reserved(ReservedKey::Text) => return None,
             Self::Attribute(Key::Field(Field::Name)) => agent.name(role).into(),

@@ -21,6 +21,9 @@ const CANDIDATES_STEP: usize = 128;
 /// The value of `config` that matches every agent whose field `config.drifted` is set.
 const DRIFTED: &str = "drifted";
 
+/// The value of `config` that matches every agent that keeps a withdrawn release for lack of a way back.
+const STRANDED: &str = "stranded";
+
 /// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
 pub struct AgentFilter {
@@ -167,7 +170,8 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
         return Some(agent.state.as_str());
     }
     if *column == Column::Reserved(ReservedKey::Config) {
-        return agent.config.is_drifted().then_some(DRIFTED);
+        // A stranded agent has no desired version, and so has not drifted.
+        return agent.config.is_drifted().then_some(DRIFTED).or(agent.assignment.is_stranded.then_some(STRANDED));
     }
     let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Reserved(ReservedKey::Configuration));
     desired.map(|version| &*version.configuration)
@@ -191,7 +195,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
         Some(ReservedKey::Config) => {
-            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED]).collect()
+            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED]).collect()
         }
         _ => return Ok(()),
     };

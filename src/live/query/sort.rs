@@ -147,7 +147,7 @@ fn sorts_numerically(column: &Column) -> bool {
     matches!(
         column,
         Column::Attribute(Key::Field(Field::AgentVersion))
-            | Column::Reserved(ReservedKey::Configuration | ReservedKey::Rollout)
+            | Column::Reserved(ReservedKey::Configuration | ReservedKey::Rollout | ReservedKey::FailedIn)
     )
 }
 

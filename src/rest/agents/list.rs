@@ -14,8 +14,8 @@ use crate::regions::MissingRegion;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AgentListQuery {
-    /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `error` and
-    /// `text`.
+    /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `failed_in`,
+    /// `error` and `text`.
     #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
     pub filter: Option<String>,
     /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a

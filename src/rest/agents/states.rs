@@ -28,9 +28,9 @@ closed_enum! {
 closed_enum! {
     /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
     ConfigCondition {
-        /// The desired version failed on the agent.
+        /// The version of the group failed on the agent, which is then offered its way back. Or the way back failed.
         Failed = "failed",
-        /// The next version of the group failed on too many agents.
+        /// The agent is not offered the version of its group, because that failed on too many agents.
         Quarantined = "quarantined",
         /// The agent has confirmed the desired version, but its effective configuration lacks some of its pipelines.
         Diverged = "diverged",
