@@ -86,7 +86,7 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await rollOut(page, 2, port)
   await open(page, '/groups')
   await sees(page, 'edge@2 is quarantined')
-  await sees(agent, 'The next version is quarantined')
+  await sees(agent, 'edge@2 is quarantined in everyone')
   await sees(page, '1 of 1 agent')
 
   occupant.close()

@@ -47,6 +47,7 @@ export const VIEWS: Record<string, View> = {
   },
   'roll-out': { path: '/configurations/node-agent', act: clicks(/^Roll out version/), text: /^Roll out to \d+/ },
   groups: { path: '/groups', text: 'gateway@2 is quarantined' },
+  group: { path: '/groups/prod-nodes', text: 'The rollout of node-agent@2 is' },
   rollouts: { path: '/rollouts', text: 'Rolled back' },
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },

@@ -63,18 +63,20 @@ it('a new configuration is saved if its findings arrive during the click', async
 })
 
 it('a dialog takes a click although a preview moves its button, but not if the mouse leaves', async () => {
+  await node.simulate('web', 1)
   const page = await quietTab()
-  const preview = await holdBack(page, /\/preview/)
+  const preview = await holdBack(page, /dry_run=true/)
   await open(page, '/groups')
   await press(page, 'New group')
   await page.getByLabel('Name').fill('moved')
+  await page.getByLabel('Selector').fill('*')
   await clickSlowly(button(page, 'Cancel'), () => page.mouse.move(640, 360))
   const moved = await clickSlowly(button(page, 'Create group'), () => {
     preview.release()
-    return sees(page, 'None would get another configuration')
+    return sees(page, 'moved takes 1 agent')
   })
   expect(moved).toBeGreaterThan(3)
-  await button(page, /^Edit.* moved/).waitFor()
+  await page.waitForURL('/groups/moved')
 })
 
 it('a list shows a new item although its first response is older than the item', async () => {

@@ -1,5 +1,5 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import { is, type Term } from '~/filter/terms'
+import { is, printFilter, type Term } from '~/filter/terms'
 import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
@@ -15,6 +15,17 @@ export const agentCountsQuery = (filter = '') =>
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     placeholderData: keepPreviousData,
+    ...BY_EVENTS,
+  })
+
+/** The members of a group by state, by configuration state and by the version of their software. */
+export const memberCountsQuery = (group: string) =>
+  queryOptions({
+    queryKey: ['agents', 'counts', { group }],
+    queryFn: ({ signal }) => {
+      const query = { filter: printFilter([is('group', group)]), by: 'state,config,agent_version' }
+      return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
+    },
     ...BY_EVENTS,
   })
 

@@ -1,5 +1,6 @@
 import { infiniteQueryOptions, queryOptions } from '@tanstack/react-query'
 import { isOpen } from '~/domain/rollout'
+import type { Change } from './changes'
 import { unwrap, api, unwrapWrite } from './client'
 import { BY_EVENTS } from './refresh'
 import type { operations } from './schema'
@@ -53,15 +54,27 @@ export const rolloutPreviewQuery = (body: NewRollout) =>
     gcTime: 0,
   })
 
-export const startRollout = (body: NewRollout) =>
-  unwrapWrite(api.POST('/api/v1/rollouts', { body })) as Promise<Rollout>
+/** A dry run answers with a preview, and the real request with the rollout. */
+export const startRollout = (rollout: NewRollout): Change<Rollout | RolloutPreview> => ({
+  key: ['start', rollout],
+  send: ({ dry_run, ...options }) =>
+    unwrapWrite(api.POST('/api/v1/rollouts', { params: { query: { dry_run } }, body: { ...rollout, ...options } })),
+})
 
-export type RolloutChange = 'pause' | 'resume' | 'advance' | 'rollback' | 'cancel'
+export const rollBack = (id: string): Change => ({
+  key: ['rollback', id],
+  send: ({ dry_run }) =>
+    unwrapWrite(api.POST('/api/v1/rollouts/{id}/rollback', { params: { path: { id }, query: { dry_run } } })),
+})
 
-/** Changes a rollout. `advance` ends only the given stage, or the wait for the start time if it is null. */
-export const changeRollout = (id: string, change: RolloutChange, stage: number | null) =>
-  change === 'advance'
-    ? unwrapWrite(
-        api.POST('/api/v1/rollouts/{id}/advance', { params: { path: { id }, query: { stage: stage ?? -1 } } }),
-      )
-    : unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${change}`, { params: { path: { id } } }))
+export const pauseAllRollouts = () => unwrapWrite(api.POST('/api/v1/rollouts/pause'))
+
+export type RolloutCommand = 'pause' | 'resume' | 'advance' | 'cancel'
+
+/** Steers a rollout. `advance` ends only the stage that is open in `seen`, or the wait for its start time. */
+export function steerRollout(seen: Rollout, command: RolloutCommand) {
+  const path = { id: seen.id }
+  if (command !== 'advance') return unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${command}`, { params: { path } }))
+  const stage = seen.stage ?? (seen.plan === 'staged' ? -1 : undefined)
+  return unwrapWrite(api.POST('/api/v1/rollouts/{id}/advance', { params: { path, query: { stage } } }))
+}

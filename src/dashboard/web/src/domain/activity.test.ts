@@ -17,6 +17,7 @@ describe('an entry of the activity', () => {
   it('says more to those who see what was before and after', () => {
     expect(activityView(entry({})).text).toBe('changed group prod')
     expect(activityView(entry({ before: runs(1), after: runs(2) })).text).toBe('assigned edge@2 to prod')
+    expect(activityView(entry({ before: {}, after: { plan: {} } })).text).toBe('changed the rollout plan of prod')
     expect(activityView(entry({ before: null, after: runs(2) })).text).toBe('created group prod')
   })
 

@@ -10,6 +10,8 @@ interface GroupState {
   assignment?: { next?: Assigned | null; settled?: Assigned | null } | null
   selector?: string
   priority?: number
+  pace?: string
+  plan?: unknown
 }
 
 /** Reads the version of a group from its state in an audit record. */
@@ -30,7 +32,9 @@ function groupChange({ before, after, target }: Activity): string {
   const [old, now] = [before as GroupState, after as GroupState]
   if (JSON.stringify(old.selector) !== JSON.stringify(now.selector)) return `changed who belongs to ${target}`
   if (old.priority !== now.priority) return `changed the priority of ${target}`
-  return `changed the pace of ${target}`
+  if (JSON.stringify([old.pace, old.plan]) !== JSON.stringify([now.pace, now.plan]))
+    return `changed the rollout plan of ${target}`
+  return `changed group ${target}`
 }
 
 /** Changes, as the rest of a sentence that begins with its actor. */
@@ -39,6 +43,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'group.delete': ({ target }) => `deleted group ${target}`,
   'group.lift': ({ target }) => `lifted the quarantine in ${target}`,
   'group.revert': ({ target, after }) => `reverted ${target}${runs(after) ? ` to ${runs(after)}` : ''}`,
+  'change.now': ({ target }) => `skipped the plan of ${target} in an emergency`,
   'version.create': ({ target }) => `saved ${target}`,
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,
   'dispatch.create': ({ after }) => dispatched(after),
@@ -88,6 +93,7 @@ const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> =
   'rollout.gate_paused': { text: (target) => `A gate paused ${target}`, tone: 'warn' },
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
   'rollout.rolled_back': { text: (target) => `${target} was rolled back`, tone: 'warn' },
+  'rollout.failed': { text: (target) => `The rollback of ${target} left agents stranded`, tone: 'bad' },
   'backup.saved': { text: () => 'A scheduled backup was stored', tone: 'ok' },
   'node.down': { text: (target) => `Node ${target} stopped answering`, tone: 'bad' },
   'node.up': { text: (target) => `Node ${target} is back`, tone: 'ok' },

@@ -3,15 +3,16 @@ import type { Tone } from './tones'
 
 interface ConcernLink {
   label: string
-  to: '/groups' | '/agents' | '/cluster'
-  filter?: string
-  hash?: string
+  to: '/groups/$name' | '/agents' | '/cluster'
+  search?: { filter: string }
+  params?: { name: string }
 }
 
 /** Links to the page where a problem can be fixed: its agents, its group, or the cluster. */
-export function linkTo({ filter, groups, agents }: Concern): ConcernLink {
-  if (filter) return { label: 'Show agents', to: '/agents', filter }
-  if (groups.length) return { label: 'Review', to: '/groups', hash: groups[0] }
+export function linkTo({ code, filter, groups: [name], agents }: Concern): ConcernLink {
+  // Held agents are released on the page of their group.
+  if (name && (!filter || code === 'held')) return { label: 'Review', to: '/groups/$name', params: { name } }
+  if (filter) return { label: 'Show agents', to: '/agents', search: { filter } }
   return agents ? { label: 'Show agents', to: '/agents' } : { label: 'Show cluster', to: '/cluster' }
 }
 

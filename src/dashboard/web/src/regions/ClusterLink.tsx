@@ -4,7 +4,7 @@ import type { ReactNode } from 'react'
 import { regionsQuery } from '~/api/regions'
 import { baseOf, IS_ALL } from '~/api/scope'
 
-interface Props extends Pick<LinkProps, 'to' | 'params' | 'search' | 'hash'> {
+interface Props extends Pick<LinkProps, 'to' | 'params' | 'search'> {
   /** The cluster of the item that the link leads to. */
   region: string | undefined
   className?: string
@@ -17,9 +17,9 @@ export const ClusterLink = ({ region, ...link }: Props) =>
 
 function IntoCluster({ region, className, children, ...link }: Props) {
   const own = useQuery(regionsQuery).data?.cluster
-  const { pathname, searchStr, hash } = useRouter().buildLocation(link as never)
+  const { pathname, searchStr } = useRouter().buildLocation(link as never)
   return (
-    <a className={className} href={`${baseOf(region, own)}${pathname}${searchStr}${hash && `#${hash}`}`}>
+    <a className={className} href={`${baseOf(region, own)}${pathname}${searchStr}`}>
       {children}
     </a>
   )

@@ -4,6 +4,7 @@ import type { ReactNode } from 'react'
 interface Props extends ButtonProps {
   /** The reason why the button is disabled, if it is. */
   why?: string
+  type?: 'submit'
   onClick?: () => void
   children: ReactNode
 }

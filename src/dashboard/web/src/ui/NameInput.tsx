@@ -2,12 +2,18 @@ import { TextInput } from '@mantine/core'
 
 export const isName = (text: string) => /^[a-z0-9][a-z0-9._-]{0,62}$/.test(text)
 
-/** The name of a new configuration. */
-export const NameInput = ({ value, onChange }: { value: string; onChange: (name: string) => void }) => (
+interface Props {
+  value: string
+  example?: string
+  onChange: (name: string) => void
+}
+
+/** The name of a new configuration or group. */
+export const NameInput = ({ value, example = 'node-agent', onChange }: Props) => (
   <TextInput
     data-autofocus
     label="Name"
-    description="Such as node-agent. It cannot be changed later."
+    description={`Such as ${example}. It cannot be changed later.`}
     value={value}
     error={value !== '' && !isName(value) && 'Up to 63 lowercase letters, digits, dots, hyphens and underscores'}
     onChange={(event) => onChange(event.currentTarget.value)}

@@ -15,14 +15,14 @@ const INVALIDATED_BY: Record<string, QueryKey[]> = {
   dispatch: [['dispatches'], ['activity']],
   node: [['cluster'], ['activity']],
   leader: [['cluster'], ['activity']],
-  summary: [['summary'], ['groups', 'list'], ['agents', 'counts'], ['agents', 'page']],
+  summary: [['summary'], ['groups', 'list'], ['groups', 'one'], ['agents', 'counts'], ['agents', 'page']],
 }
 
 /** Queries that cost the node more, or that change all the time in a large fleet. */
 const SLOW_MS = 4_000
 const FAST_MS = 1_000
 const delayOf = ([topic, part]: QueryKey) =>
-  ['agents page', 'agents counts', 'groups list'].includes(`${topic} ${part}`) ? SLOW_MS : FAST_MS
+  ['agents page', 'agents counts', 'groups list', 'groups one'].includes(`${topic} ${part}`) ? SLOW_MS : FAST_MS
 
 interface Rows {
   items: AgentRow[]

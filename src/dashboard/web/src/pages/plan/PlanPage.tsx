@@ -4,19 +4,22 @@ import { useQuery } from '@tanstack/react-query'
 import { getRouteApi, Link } from '@tanstack/react-router'
 import { useState } from 'react'
 import { ApiError } from '~/api/client'
+import { groupsQuery } from '~/api/groups'
 import { openRolloutQuery, rolloutPreviewQuery } from '~/api/rollouts'
 import type { NewRollout } from '~/api/types'
-import { capitalize, LOCAL_ZONE } from '~/domain/format'
+import { EffectView } from '~/changes/EffectView'
+import { LOCAL_ZONE } from '~/domain/format'
+import { draftOf, parseDraft, rejectedFields, type FieldsProps, type PlanDraft } from '~/plan/draft'
+import { GateFields } from '~/plan/GateFields'
+import classes from '~/plan/Plan.module.css'
+import { ScheduleFields } from '~/plan/ScheduleFields'
+import { StageFields } from '~/plan/StageFields'
 import { useDisabledReason } from '~/session/permission'
 import { Note } from '~/ui/Note'
 import { Page } from '~/ui/Page'
-import { newDraft, parseDraft, type FieldsProps } from './draft'
-import { GateFields } from './GateFields'
-import { ScheduleFields } from './ScheduleFields'
-import { StageFields } from './StageFields'
+import { Section } from '~/ui/Section'
 import { StartForm } from './StartForm'
 import { TargetFields } from './TargetFields'
-import classes from './Plan.module.css'
 
 const route = getRouteApi('/rollouts/new')
 
@@ -40,12 +43,15 @@ function usePreview(request: NewRollout, isComplete: boolean) {
 export function PlanPage() {
   const { group = '', configuration = '', version } = route.useSearch()
   const target = `${group} ${configuration} ${version}`
-  const [draft, setDraft] = useState(() => newDraft(LOCAL_ZONE))
+  const standing = useQuery(groupsQuery()).data?.find(({ name }) => name === group)?.plan
+  const [edited, setDraft] = useState<PlanDraft>()
+  const draft = edited ?? draftOf(standing, LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const { data: open, isPending } = useQuery(openRolloutQuery(group))
-  const { plan, errors } = parseDraft(draft)
+  const { plan, startAt, errors } = parseDraft(draft)
   const request: NewRollout = {
     ...plan,
+    start_at: startAt,
     group,
     configuration: { name: configuration, version: version ? Number(version) : undefined },
     replaces: open?.id,
@@ -59,10 +65,9 @@ export function PlanPage() {
         : undefined
   const disabledReason = useDisabledReason('operator') ?? incomplete
   const { preview, problem, refetch } = usePreview(request, !disabledReason && !isPending)
-  const rejected = problem?.details.map(({ pointer, detail }) => [pointer, capitalize(detail)]) ?? []
   const fields: FieldsProps = {
     draft,
-    errors: { ...Object.fromEntries(rejected), ...errors },
+    errors: { ...rejectedFields(problem?.details), ...errors },
     onChange: (change) => setDraft({ ...draft, ...change }),
   }
   const remedy =
@@ -80,6 +85,13 @@ export function PlanPage() {
           <GateFields {...fields} />
           <ScheduleFields {...fields} />
         </div>
+        {preview && (
+          <Section title="Effect">
+            <div className={classes.stack}>
+              <EffectView effect={preview.effect} />
+            </div>
+          </Section>
+        )}
         <div className={classes.footer}>
           {problem && (
             <Note tone="bad" title="This rollout cannot start" actions={remedy}>

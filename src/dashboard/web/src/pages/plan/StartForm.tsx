@@ -6,10 +6,10 @@ import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { NewRollout, Rollout, RolloutPreview } from '~/api/types'
 import { agents, plannedTime, plural, versionName } from '~/domain/format'
+import classes from '~/plan/Plan.module.css'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
 import { Failure } from '~/ui/Failure'
-import classes from './Plan.module.css'
 
 interface Props {
   request: NewRollout
@@ -20,14 +20,14 @@ interface Props {
   open?: Rollout | null
 }
 
-function effectOf({ from, to, stages, starts_at }: RolloutPreview) {
+function summaryOf({ from, to, stages, starts_at }: RolloutPreview) {
   const total = stages.reduce((sum, stage) => sum + stage.agents, 0)
   const change = from ? `replaces ${versionName(from)} on` : 'goes to'
   const start = starts_at ? plannedTime(starts_at) : 'now'
   return `${versionName(to)} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
 }
 
-/** States the effect of a plan, and starts it. */
+/** Sums up a plan, and starts it. */
 export function StartForm({ request, preview, status, open }: Props) {
   const [typed, setTyped] = useState('')
   const [replaced, setReplaced] = useState<string>()
@@ -37,7 +37,7 @@ export function StartForm({ request, preview, status, open }: Props) {
   const start = useMutation({
     // A version that was saved after the preview must not start in its place.
     mutationFn: ({ to }: RolloutPreview) =>
-      startRollout({ ...request, configuration: { name: to.name, version: to.version } }),
+      startRollout({ ...request, configuration: { name: to.name, version: to.version } }).send({}) as Promise<Rollout>,
     onSuccess: (rollout) => {
       client.setQueryData(rolloutQuery(rollout.id).queryKey, rollout)
       return navigate({ to: '/rollouts/$id', params: { id: rollout.id } })
@@ -61,7 +61,7 @@ export function StartForm({ request, preview, status, open }: Props) {
         />
       )}
       <div className={classes.submit}>
-        <p role="status">{preview ? effectOf(preview) : status}</p>
+        <p role="status">{preview ? summaryOf(preview) : status}</p>
         <ConfirmNumber size={first} typed={typed} onType={setTyped} />
         <ActionButton
           variant="filled"

@@ -13,15 +13,17 @@ const ZONES = (
 )
 
 export function ScheduleFields(props: FieldsProps) {
-  const { draft, errors, onChange } = props
+  const { draft, errors, isStanding, onChange } = props
   return (
     <Section title="Schedule">
       <div className={classes.stack}>
-        <Checkbox
-          label="Start later"
-          checked={draft.startAt !== null}
-          onChange={(event) => onChange({ startAt: event.currentTarget.checked ? '' : null })}
-        />
+        {!isStanding && (
+          <Checkbox
+            label="Start later"
+            checked={draft.startAt !== null}
+            onChange={(event) => onChange({ startAt: event.currentTarget.checked ? '' : null })}
+          />
+        )}
         {draft.startAt !== null && (
           <TextInput
             size="xs"

@@ -1,5 +1,7 @@
-/** The form of a staged rollout, and its translation into a request. The node validates the plan. */
-import type { NewRollout } from '~/api/types'
+/** The form of a plan, and its translation from and into the API. The node validates the plan. */
+import type { GroupPlan } from '~/api/types'
+import { capitalize, exactDuration } from '~/domain/format'
+import { DEFAULT_GATES } from '~/domain/rollout'
 
 export const STAGES_MAX = 10
 export const DAYS = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const
@@ -15,7 +17,7 @@ export interface StageDraft {
 
 export interface PlanDraft {
   stages: StageDraft[]
-  gates: Record<'failed_percent' | 'unhealthy_percent' | 'disconnected_percent' | 'min_agents', string>
+  gates: Record<keyof typeof DEFAULT_GATES, string>
   onGate: 'rollback' | 'pause'
   /** A time in the browser's zone; null to start at once. */
   startAt: string | null
@@ -29,19 +31,41 @@ export type FieldErrors = Record<string, string>
 export interface FieldsProps {
   draft: PlanDraft
   errors: FieldErrors
+  /** Whether this is the plan of a group, which has neither a start time nor a preview. */
+  isStanding?: boolean
   onChange: (change: Partial<PlanDraft>) => void
 }
 
 export const newStage = (covers: string, soak = ''): StageDraft => ({ name: '', covers, soak, isManual: false })
 
-export const newDraft = (timeZone: string): PlanDraft => ({
-  stages: [newStage('10 %', '10 min'), newStage('50 %', '10 min'), newStage('100 %')],
-  gates: { failed_percent: '5', unhealthy_percent: '5', disconnected_percent: '20', min_agents: '3' },
-  onGate: 'rollback',
-  startAt: null,
-  hasWindow: false,
-  window: { days: DAYS.slice(0, 5), from: '09:00', to: '17:00', time_zone: timeZone },
-})
+const SUGGESTED: GroupPlan = {
+  stages: [{ percent: 10, soak_seconds: 600 }, { percent: 50, soak_seconds: 600 }, { percent: 100 }],
+}
+
+/** Fills the form with a plan, or with a suggestion if there is none. */
+export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): PlanDraft {
+  const { stages, gates, on_gate, window } = plan ?? SUGGESTED
+  const limits = Object.entries({ ...DEFAULT_GATES, ...gates }).map(([key, limit]) => [key, String(limit)])
+  return {
+    stages: stages.map(({ name, selector, percent, soak_seconds, advance }) => ({
+      name: name ?? '',
+      covers: selector ?? `${percent} %`,
+      soak: soak_seconds ? exactDuration(soak_seconds) : '',
+      isManual: advance === 'manual',
+    })),
+    gates: Object.fromEntries(limits),
+    onGate: on_gate ?? 'rollback',
+    startAt: null,
+    hasWindow: Boolean(window),
+    window: window
+      ? { ...window, days: window.days ?? [...DAYS], to: window.to.replace('24:00', '00:00') }
+      : { days: DAYS.slice(0, 5), from: '09:00', to: '17:00', time_zone: timeZone },
+  }
+}
+
+/** Assigns the node's objections to fields. In a group, the plan is below `/plan`. */
+export const rejectedFields = (details: { pointer?: string | null; detail: string }[] = []): FieldErrors =>
+  Object.fromEntries(details.map(({ pointer, detail }) => [pointer?.replace(/^\/plan/, ''), capitalize(detail)]))
 
 const UNIT_SECONDS: Record<string, number> = { s: 1, m: 60, min: 60, h: 3_600, d: 86_400 }
 
@@ -71,13 +95,12 @@ export function parseDraft(draft: PlanDraft) {
   // `toJSON` returns null for an invalid date.
   const startAt = draft.startAt === null ? undefined : new Date(draft.startAt).toJSON()
   if (startAt === null) errors['/start_at'] = 'Enter a date and a time.'
-  const plan: Omit<NewRollout, 'group' | 'configuration'> = {
+  const plan: GroupPlan = {
     stages,
     gates: Object.fromEntries(Object.entries(draft.gates).map(([key, text]) => [key, integer(text, `/gates/${key}`)])),
     on_gate: draft.onGate,
-    start_at: startAt,
     // A time field cannot hold 24:00.
     window: draft.hasWindow ? { ...draft.window, to: draft.window.to.replace('00:00', '24:00') } : undefined,
   }
-  return { plan, errors }
+  return { plan, startAt, errors }
 }

@@ -2,9 +2,9 @@ import { Button, Modal } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
-import { changeRollout, rolloutQuery, type RolloutChange } from '~/api/rollouts'
+import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
-import { agents, versionName } from '~/domain/format'
+import { agents } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
@@ -15,9 +15,8 @@ interface Texts {
   effect: (rollout: Rollout) => string
 }
 
-const sent = ({ counts }: Rollout) => counts.confirmed + counts.failed + counts.unhealthy + counts.silent
-
 function advanceEffect({ stage, stages, window, counts }: Rollout) {
+  if (!stages.length) return `The current batch ends with ${progressText(counts)}, and the next one starts now.`
   const index = stage === null ? 0 : stage + 1
   const [current, next] = [stages[index - 1], stages[index]]
   const ends = current
@@ -28,7 +27,7 @@ function advanceEffect({ stage, stages, window, counts }: Rollout) {
   return `${ends} ${stageName(next, index)} opens ${when} for ${stageCoverage(next)}; the group has ${agents(counts.agents)}.`
 }
 
-const TEXTS: Record<RolloutChange, Texts> = {
+const TEXTS: Record<RolloutCommand, Texts> = {
   pause: {
     title: 'Pause the rollout',
     verb: 'Pause',
@@ -37,10 +36,7 @@ const TEXTS: Record<RolloutChange, Texts> = {
   resume: {
     title: 'Resume the rollout',
     verb: 'Resume',
-    effect: ({ gates }) =>
-      gates
-        ? 'The plan continues. The gates count from zero, so the failures so far no longer stop it.'
-        : 'The remaining agents get the new version, batch by batch.',
+    effect: () => 'The plan continues. The gates count from zero, so the failures so far no longer stop it.',
   },
   advance: { title: 'Advance the rollout', verb: 'Advance', effect: advanceEffect },
   cancel: {
@@ -48,40 +44,30 @@ const TEXTS: Record<RolloutChange, Texts> = {
     verb: 'Cancel rollout',
     effect: () => 'It has not offered the version to any agent yet.',
   },
-  rollback: {
-    title: 'Roll back',
-    verb: 'Roll back',
-    effect: (rollout) =>
-      rollout.from
-        ? `About ${agents(sent(rollout))} go back to ${versionName(rollout.from)}: those that are connected now, the others when they connect.`
-        : 'There is no earlier version: no further agent gets this one, and those that have it keep it.',
-  },
 }
 
-/** Confirms a change of a rollout. A pause is urgent and reversible, so its dialog appears only on failure. */
-export function ChangeDialog({
-  rollout,
-  change,
-  onClose,
-}: {
+interface Props {
   rollout: Rollout
-  change: RolloutChange
+  command: RolloutCommand
   onClose: () => void
-}) {
-  const { title, verb, effect } = TEXTS[change]
-  const [stage] = useState(rollout.stage)
+}
+
+/** Confirms a command to a rollout. A pause is urgent and reversible, so its dialog appears only on failure. */
+export function SteerDialog({ rollout, command, onClose }: Props) {
+  const { title, verb, effect } = TEXTS[command]
+  const [seen] = useState(rollout)
   const client = useQueryClient()
   const refresh = useRefresh()
   const { mutate, isPending, error } = useMutation({
-    mutationFn: () => changeRollout(rollout.id, change, stage),
+    mutationFn: () => steerRollout(seen, command),
     onSuccess: (changed) => {
       client.setQueryData(rolloutQuery(rollout.id).queryKey, changed)
       void refresh(['rollouts'])
       onClose()
     },
   })
-  const isOutdated = change === 'advance' && stage !== rollout.stage
-  const isUrgent = change === 'pause'
+  const isOutdated = command === 'advance' && seen.stage !== rollout.stage
+  const isUrgent = command === 'pause'
   useEffect(() => {
     if (isUrgent) mutate()
   }, [isUrgent, mutate])
@@ -93,13 +79,7 @@ export function ChangeDialog({
         {error && <Failure title="Nothing was changed" error={error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Close</Button>
-          <Button
-            variant="filled"
-            color={change === 'rollback' ? 'danger' : undefined}
-            disabled={isOutdated}
-            loading={isPending}
-            onClick={() => mutate()}
-          >
+          <Button variant="filled" disabled={isOutdated} loading={isPending} onClick={() => mutate()}>
             {verb}
           </Button>
         </div>

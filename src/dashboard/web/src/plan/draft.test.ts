@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest'
-import { newDraft, newStage, parseDraft } from './draft'
+import type { GroupPlan } from '~/api/types'
+import { draftOf, newStage, parseDraft } from './draft'
 
-const draft = newDraft('UTC')
+const draft = draftOf(null, 'UTC')
 
 it('reads selectors, percentages and soak times', () => {
   const stages = [{ ...newStage('ring=1', '8h'), isManual: true }, newStage(' 10% ', '90 min'), newStage('100')]
@@ -25,4 +26,17 @@ it('reports unreadable fields instead of using defaults', () => {
     '/stages/1/soak_seconds',
     '/start_at',
   ])
+})
+
+it('returns a plan unchanged from the form', () => {
+  const plan: GroupPlan = {
+    stages: [
+      { name: 'canary', selector: 'ring=0', soak_seconds: 5_430, advance: 'manual' },
+      { percent: 100, soak_seconds: 0, advance: 'auto' },
+    ],
+    gates: { failed_percent: 1, unhealthy_percent: 2, disconnected_percent: 3, min_agents: 4 },
+    on_gate: 'pause',
+    window: { days: ['sat'], from: '22:00', to: '24:00', time_zone: 'Europe/Oslo' },
+  }
+  expect(parseDraft(draftOf(plan, 'UTC'))).toEqual({ plan, errors: {} })
 })

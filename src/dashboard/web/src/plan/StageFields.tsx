@@ -30,7 +30,7 @@ export const StageFields = (props: Props) => (
           <th>Percentage or selector</th>
           <th>Soak time</th>
           <th>Then</th>
-          <th>Adds, if it opened now</th>
+          {!props.isStanding && <th>Agents it would add now</th>}
           <th>
             <span className="unseen">Actions</span>
           </th>
@@ -45,7 +45,7 @@ export const StageFields = (props: Props) => (
   </Section>
 )
 
-function StageRow({ draft: { stages }, errors, preview, onChange, index }: Props & { index: number }) {
+function StageRow({ draft: { stages }, errors, preview, isStanding, onChange, index }: Props & { index: number }) {
   const stage = stages[index]!
   const title = `stage ${index + 1}`
   const isLast = index === stages.length - 1
@@ -94,9 +94,11 @@ function StageRow({ draft: { stages }, errors, preview, onChange, index }: Props
           onChange={(event) => change({ isManual: event.currentTarget.value === 'manual' })}
         />
       </td>
-      <td>
-        <div className={classes.preview}>{added ? <AddedAgents stage={added} /> : '–'}</div>
-      </td>
+      {!isStanding && (
+        <td>
+          <div className={classes.preview}>{added ? <AddedAgents stage={added} /> : '–'}</div>
+        </td>
+      )}
       <td>
         {stages.length < STAGES_MAX && (
           <ActionIcon

@@ -1,0 +1,42 @@
+/** The page of a group, and the effect that its dialogs show. */
+import { expect, it } from 'vitest'
+import { open, press, sees } from './chromium'
+import { newTab } from './fixture'
+import { AmporaNode, until } from './node'
+import { defects } from './pages'
+
+it('a plan is saved and then skipped in an emergency, and a new group says whose agents it takes', async () => {
+  const node = await AmporaNode.serve()
+  await node.simulate('web', 2, '--label=env=prod')
+  await node.call('PUT', '/configurations/edge', { files: [{ body: 'receivers: {otlp: {}}' }] })
+  await node.call('PUT', '/groups/prod', { selector: 'env=prod', variables: { site: 'oslo', api_key: 'hunter2' } })
+  const page = await newTab(node)
+  await open(page, '/groups')
+  await page.getByRole('link', { name: 'prod', exact: true }).click()
+  await sees(page, 'oslo')
+  expect(await page.content()).not.toContain('hunter2')
+
+  await press(page, 'Edit rollout plan')
+  await page.getByRole('radio', { name: 'In stages' }).check()
+  await page.getByLabel('Name of stage 1').fill('canary')
+  await press(page, 'Save plan')
+  await page.getByRole('heading', { name: 'canary' }).waitFor()
+
+  await press(page, 'Roll out…')
+  await page.getByRole('dialog').getByLabel('Configuration', { exact: true }).selectOption('edge')
+  await sees(page, 'edge@1 is rolled out to prod in stages.')
+  await page.getByLabel('This is an emergency').check()
+  await page.getByLabel('Reason').fill('outage')
+  await sees(page, 'edge@1 is rolled out to prod by slow start.')
+  expect(await defects(page)).toEqual([])
+  await press(page, 'Roll out edge@1')
+  await sees(page, 'started the rollout of edge@1')
+  await until('both agents', async () => (await node.get('/groups/prod')).confirmed === 2)
+
+  await open(page, '/groups')
+  await press(page, 'New group')
+  await page.getByLabel('Name').fill('greedy')
+  await page.getByLabel('Selector').fill('*')
+  await page.getByLabel('Priority').fill('10')
+  await sees(page, 'greedy takes 2 agents from prod.')
+})

@@ -1,0 +1,123 @@
+import { Button, Modal } from '@mantine/core'
+import { useState, type FormEvent, type ReactNode } from 'react'
+import type { Change, ChangeOptions } from '~/api/changes'
+import type { ApiError } from '~/api/client'
+import { useRefresh } from '~/api/refresh'
+import type { Effect } from '~/api/types'
+import { ActionButton } from '~/ui/ActionButton'
+import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
+import dialog from '~/ui/Dialog.module.css'
+import { Failure } from '~/ui/Failure'
+import { Note } from '~/ui/Note'
+import { EffectView } from './EffectView'
+import { PlanOptions } from './PlanOptions'
+import { useChange } from './use-change'
+import classes from './ChangeDialog.module.css'
+
+interface Props<T extends { effect?: Effect }> {
+  title: string
+  /** The label of the button. A function receives the answer to the dry run. */
+  verb: string | ((preview?: T) => string)
+  /** The request, or a sentence that says what the form still needs. */
+  change: Change<T> | string
+  /** A revert or a rollback follows no plan, and is possible even if the node cannot compute its effect in time. */
+  isWayBack?: boolean
+  isDangerous?: boolean
+  /** The id of the open rollout that the request may have to replace. */
+  openRollout?: string | null
+  size?: number
+  /** The fields. A function receives the answer to the dry run, or the reason why the node refused it. */
+  children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
+  /** A control to the left of the buttons. */
+  aside?: ReactNode
+  onDone?: (answer: T | undefined) => unknown
+  onClose: () => void
+}
+
+/** Shows the effect of a change while the operator edits it, and makes the change. */
+export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
+  const { title, verb, change, children, onDone, onClose } = props
+  const [options, setOptions] = useState<ChangeOptions>({})
+  const [allowsMissingFor, allowMissingFor] = useState<string>()
+  const [typed, setTyped] = useState('')
+  const refresh = useRefresh()
+  const lacks = typeof change === 'string' ? change : options.now?.trim() === '' ? 'Give a reason.' : undefined
+  const request = typeof change === 'string' || lacks ? undefined : change
+  // Missing components are accepted only for the request that lacked them.
+  const key = JSON.stringify(request?.key)
+  const all = { ...options, allow_missing: (request && allowsMissingFor === key) || undefined }
+  const { preview, isChecking, problem, checkAgain, mutation } = useChange(request, all, async (answer) => {
+    // Leave the page first, because its resource may no longer exist.
+    await onDone?.(answer)
+    await refresh()
+    onClose()
+  })
+  const effect = preview?.effect
+  const blockedBy = problem?.code === 'rollout_open' ? props.openRollout : undefined
+  // A plan protects the other agents.
+  const exposed = effect ? effect.at_once + effect.unmanaged : 0
+  const disabledReason =
+    lacks ??
+    (isChecking ? 'The effect is being computed.' : undefined) ??
+    (preview || (props.isWayBack && problem?.isTemporary) ? undefined : 'The change was not accepted.') ??
+    (isConfirmed(typed, exposed) ? undefined : 'Type the number of agents.')
+  const submit = (event: FormEvent) => {
+    event.preventDefault()
+    if (!disabledReason && !mutation.isPending) mutation.mutate(effect)
+  }
+  return (
+    <Modal opened onClose={onClose} title={title} size={props.size ?? 560}>
+      <form className={dialog.dialog} onSubmit={submit}>
+        {typeof children === 'function' ? children({ preview, problem }) : children}
+        {problem && <Refusal problem={problem} onAllowMissing={() => allowMissingFor(key)} onRetry={checkAgain} />}
+        {!problem && <Preview effect={effect} isChecking={isChecking} lacks={lacks} />}
+        {!props.isWayBack && (
+          <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
+        )}
+        <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
+        {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
+        <div className={dialog.buttons}>
+          {props.aside}
+          <Button onClick={onClose}>Cancel</Button>
+          <ActionButton
+            type="submit"
+            variant="filled"
+            color={props.isDangerous ? 'danger' : undefined}
+            why={disabledReason}
+            loading={mutation.isPending}
+          >
+            {typeof verb === 'string' ? verb : verb(preview)}
+          </ActionButton>
+        </div>
+      </form>
+    </Modal>
+  )
+}
+
+const Preview = ({ effect, isChecking, lacks }: { effect?: Effect; isChecking: boolean; lacks?: string }) => (
+  <div className={classes.preview} aria-live="polite" aria-busy={isChecking}>
+    {effect ? <EffectView effect={effect} /> : (lacks ?? 'Computing the effect…')}
+  </div>
+)
+
+interface RefusalProps {
+  problem: ApiError
+  onAllowMissing: () => void
+  onRetry: () => void
+}
+
+/** Explains why a dry run failed, and offers a remedy if there is one. */
+function Refusal({ problem, onAllowMissing, onRetry }: RefusalProps) {
+  const remedy =
+    problem.code === 'components_missing' ? (
+      <Button onClick={onAllowMissing}>Continue anyway</Button>
+    ) : (
+      problem.isTemporary && <Button onClick={onRetry}>Check again</Button>
+    )
+  const title = problem.isTemporary ? 'The effect could not be computed' : 'This change cannot be made'
+  return (
+    <Note tone="bad" title={title} actions={remedy}>
+      <span role="alert">{problem.message}</span>
+    </Note>
+  )
+}

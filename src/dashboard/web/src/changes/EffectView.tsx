@@ -1,0 +1,47 @@
+import { useState } from 'react'
+import type { Effect } from '~/api/types'
+import { effectLines } from '~/domain/effect'
+import { ToneIcon } from '~/ui/ToneIcon'
+import classes from './EffectView.module.css'
+
+/** The effect of a change in words, followed by the diff of each group. */
+export const EffectView = ({ effect }: { effect: Effect }) => (
+  <div className={classes.effect}>
+    <ul aria-label="Effect">
+      {effectLines(effect).map(({ tone, text }) => (
+        <li key={text}>
+          <ToneIcon tone={tone} size={14} />
+          {text}
+        </li>
+      ))}
+    </ul>
+    {effect.diffs.map((diff, index) => (
+      <GroupDiff key={index} {...diff} />
+    ))}
+  </div>
+)
+
+const KINDS: Record<string, string> = { '+': 'added', '-': 'removed', '@': 'place' }
+
+/** A diff can be long, so its lines are rendered only while it is open. */
+function GroupDiff({ group, text }: Effect['diffs'][number]) {
+  const [isOpen, setOpen] = useState(false)
+  const title = `Differences in ${group}`
+  return (
+    <details onToggle={(event) => setOpen(event.currentTarget.open)}>
+      <summary>{title}</summary>
+      {isOpen && (
+        <pre tabIndex={0} role="region" aria-label={title}>
+          {text
+            .trimEnd()
+            .split('\n')
+            .map((line, index) => (
+              <span key={index} data-kind={/^(---|\+\+\+) /.test(line) ? 'place' : KINDS[line.charAt(0)]}>
+                {line}
+              </span>
+            ))}
+        </pre>
+      )}
+    </details>
+  )
+}

@@ -1,0 +1,13 @@
+import { expect, it } from 'vitest'
+import { progressText, sharesOf, stageSizes } from './rollout'
+
+it('counts unhealthy agents as failed, in the text and in the bar', () => {
+  const counts = { agents: 24, confirmed: 20, failed: 1, unhealthy: 2, silent: 0 }
+  expect(progressText(counts)).toBe('20 of 24 agents confirmed, 3 failed')
+  expect(sharesOf({ counts, state: 'running' }).map(({ count }) => count)).toEqual([20, 3, 0, 1])
+})
+
+it('estimates the sizes of stages only if all are percentages', () => {
+  expect(stageSizes([{ percent: 2 }, { percent: 25 }, { percent: 100 }], 1_240)).toEqual([25, 285, 930])
+  expect(stageSizes([{ selector: 'canary=yes' }, { percent: 100 }], 1_240)).toBeUndefined()
+})

@@ -1,0 +1,89 @@
+import { useDisclosure } from '@mantine/hooks'
+import { useQuery } from '@tanstack/react-query'
+import { memberCountsQuery } from '~/api/counts'
+import { rolloutQuery, startRollout } from '~/api/rollouts'
+import type { Group } from '~/api/types'
+import { ChangeDialog } from '~/changes/ChangeDialog'
+import { QuarantineNote } from '~/changes/QuarantineNote'
+import { capitalize, plural, versionName } from '~/domain/format'
+import { openQuarantine, runningVersion } from '~/domain/group'
+import { isOpen, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
+import { RoleButton } from '~/session/RoleButton'
+import { FleetBar } from '~/ui/FleetBar'
+import { LinkButton } from '~/ui/LinkButton'
+import { Note } from '~/ui/Note'
+import classes from './GroupPage.module.css'
+
+/** Everything about a group that is under way or needs a decision. */
+export function Banners({ group }: { group: Group }) {
+  const quarantine = openQuarantine(group)
+  return (
+    <div className={classes.banners}>
+      {quarantine && <QuarantineNote group={group} quarantine={quarantine} />}
+      {group.latest_rollout && <RolloutNote id={group.latest_rollout} />}
+      <HeldNote group={group} />
+      {group.warnings?.map((warning) => (
+        <Note key={warning} tone="warn" title={capitalize(warning)} />
+      ))}
+    </div>
+  )
+}
+
+/** The latest rollout, while it is open or if it has stranded agents. */
+function RolloutNote({ id }: { id: string }) {
+  const rollout = useQuery(rolloutQuery(id)).data
+  if (!rollout) return null
+  const link = (
+    <LinkButton to="/rollouts/$id" params={{ id }}>
+      Show rollout
+    </LinkButton>
+  )
+  if (rollout.state === 'failed') return <Note tone="bad" title={strandedText(rollout)} actions={link} />
+  if (!isOpen(rollout)) return null
+  const { tone, label } = rolloutView(rollout)
+  const state = [label.toLowerCase(), stagePosition(rollout)].filter(Boolean).join(' ')
+  return (
+    <Note tone={tone} title={`The rollout of ${versionName(rollout.to)} is ${state}`} actions={link}>
+      <p>
+        {progressText(rollout.counts)}. Started by {rollout.started_by}.{' '}
+        {rollout.reason && capitalize(rollout.reason).replace(/\.?$/, '.')}
+      </p>
+      <FleetBar shares={sharesOf(rollout)} />
+    </Note>
+  )
+}
+
+/** Offers the rollout that releases the agents that are held after a restore. */
+function HeldNote({ group }: { group: Group }) {
+  const held = useQuery(memberCountsQuery(group.name)).data?.by.config?.held
+  const [isOpened, { open, close }] = useDisclosure(false)
+  const running = runningVersion(group)
+  if (!held || !running) return null
+  const { name, version } = running
+  const verb = `Roll out ${name}@${version}`
+  return (
+    <>
+      <Note
+        tone="warn"
+        title={plural(held, 'agent is held', 'agents are held')}
+        actions={
+          <RoleButton needs="operator" onClick={open}>
+            {verb}…
+          </RoleButton>
+        }
+      >
+        A held agent runs another configuration than the restored backup records. It keeps that one until you start a
+        rollout.
+      </Note>
+      {isOpened && (
+        <ChangeDialog
+          title={`${verb} to ${group.name}`}
+          verb="Start rollout"
+          change={startRollout({ group: group.name, configuration: { name, version } })}
+          openRollout={group.rollout}
+          onClose={close}
+        />
+      )}
+    </>
+  )
+}

@@ -1,0 +1,75 @@
+import { useQuery } from '@tanstack/react-query'
+import { getRouteApi, Link, Navigate } from '@tanstack/react-router'
+import { isMissing } from '~/api/client'
+import { groupQuery } from '~/api/groups'
+import { IS_ALL, SCOPE } from '~/api/scope'
+import type { Group } from '~/api/types'
+import columns from '~/ui/Columns.module.css'
+import { Empty } from '~/ui/Empty'
+import { LinkButton } from '~/ui/LinkButton'
+import { Loaded } from '~/ui/Loaded'
+import { Page } from '~/ui/Page'
+import { Time } from '~/ui/Time'
+import { Banners } from './Banners'
+import { GroupActions } from './GroupActions'
+import { History } from './History'
+import { Members } from './Members'
+import { Plan } from './Plan'
+import { Variables } from './Variables'
+import { Versions } from './Versions'
+import classes from './GroupPage.module.css'
+
+const route = getRouteApi('/groups/$name')
+
+const ABOVE = <Link to="/groups">Groups</Link>
+
+export function GroupPage() {
+  const { name } = route.useParams()
+  const group = useQuery({ ...groupQuery(name), enabled: !IS_ALL })
+  // Several clusters may have a group of this name.
+  if (IS_ALL) return <Navigate to="/groups" search={{ text: name }} replace />
+  if (isMissing(group.error)) {
+    return (
+      <Page title="Group not found" above={ABOVE}>
+        <Empty title={`No group is called “${name}”`} action={<LinkButton to="/groups">All groups</LinkButton>}>
+          It may have been deleted or renamed.
+        </Empty>
+      </Page>
+    )
+  }
+  return (
+    <Loaded query={group} rows={10}>
+      {(found) => <GroupDetails key={name} group={found} />}
+    </Loaded>
+  )
+}
+
+const GroupDetails = ({ group }: { group: Group }) => (
+  <Page
+    title={`${group.name}${SCOPE ? ` in ${SCOPE}` : ''}`}
+    above={ABOVE}
+    lead={
+      <span className={classes.lead}>
+        {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
+        <span>priority {group.priority}</span>
+        <span>
+          changed <Time at={group.changed_at} /> by {group.changed_by}
+        </span>
+      </span>
+    }
+    actions={<GroupActions group={group} />}
+  >
+    <Banners group={group} />
+    <Members group={group} />
+    <div className={columns.columns}>
+      <div>
+        <Versions group={group} />
+        <Plan group={group} />
+      </div>
+      <div>
+        <Variables group={group} />
+        <History group={group} />
+      </div>
+    </div>
+  </Page>
+)

@@ -1,0 +1,61 @@
+import { useQuery } from '@tanstack/react-query'
+import { Link } from '@tanstack/react-router'
+import { memberCountsQuery } from '~/api/counts'
+import type { Group } from '~/api/types'
+import { STATES } from '~/domain/agent-state'
+import { agents, count } from '~/domain/format'
+import { takenText } from '~/domain/group'
+import { is, printFilter } from '~/filter/terms'
+import { Breakdown } from '~/fleet/Breakdown'
+import { Loaded } from '~/ui/Loaded'
+import classes from './GroupPage.module.css'
+
+const VERSIONS_SHOWN = 2
+
+/** Names the most common versions of the agents' software. */
+function softwareText(counts: Record<string, number> = {}) {
+  const versions = Object.entries(counts)
+    .filter(([version]) => version)
+    .sort(([, a], [, b]) => b - a)
+  const named = versions
+    .slice(0, VERSIONS_SHOWN)
+    .map(([version, number], index) => `${count(number)} on ${index ? '' : 'version '}${version}`)
+  const others = versions.slice(VERSIONS_SHOWN).reduce((sum, [, number]) => sum + number, 0)
+  return [...named, ...(others ? [`${count(others)} on others`] : [])].join(', ')
+}
+
+/** The members by health, and the groups that take agents which the selector matches. */
+export function Members({ group }: { group: Group }) {
+  const { name } = group
+  const counts = useQuery(memberCountsQuery(name))
+  const within = [is('group', name)]
+  const taken = takenText(group)
+  return (
+    <Loaded query={counts} rows={1}>
+      {({ total, by }) => (
+        <>
+          <Breakdown
+            title="Members"
+            filterKey="state"
+            views={STATES}
+            counts={by.state ?? {}}
+            within={within}
+            aside={
+              total ? (
+                <>
+                  <span>{softwareText(by.agent_version)}</span>
+                  <Link className="link" to="/agents" search={{ filter: printFilter(within) }}>
+                    Show {agents(total)}
+                  </Link>
+                </>
+              ) : (
+                'No agent belongs to this group.'
+              )
+            }
+          />
+          {taken && <p className={classes.remark}>{taken}</p>}
+        </>
+      )}
+    </Loaded>
+  )
+}

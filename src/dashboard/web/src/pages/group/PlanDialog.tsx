@@ -1,0 +1,60 @@
+import { useState } from 'react'
+import { putGroup } from '~/api/groups'
+import type { Group } from '~/api/types'
+import { ChangeDialog } from '~/changes/ChangeDialog'
+import { PaceFields } from '~/changes/PaceFields'
+import { LOCAL_ZONE } from '~/domain/format'
+import { draftOf, parseDraft, rejectedFields, type FieldsProps } from '~/plan/draft'
+import { GateFields } from '~/plan/GateFields'
+import form from '~/plan/Plan.module.css'
+import { ScheduleFields } from '~/plan/ScheduleFields'
+import { StageFields } from '~/plan/StageFields'
+
+const STAGED = {
+  value: 'staged',
+  label: 'In stages',
+  description: 'To the agents of one stage after another, with soak times, gates and a change window.',
+} as const
+
+/** Edits the standing plan of a group, or its pace. */
+export function PlanDialog({ group, onClose }: { group: Group; onClose: () => void }) {
+  const [revision] = useState(group.revision)
+  const [kind, setKind] = useState<Group['pace'] | 'staged'>(group.plan ? 'staged' : group.pace)
+  const [draft, setDraft] = useState(() => draftOf(group.plan, LOCAL_ZONE))
+  const { plan, errors } = parseDraft(draft)
+  const change = () => {
+    if (kind !== 'staged') return putGroup(group.name, { pace: kind, plan: null }, revision)
+    return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group.name, { plan }, revision)
+  }
+  return (
+    <ChangeDialog
+      title={`Rollout plan of ${group.name}`}
+      verb="Save plan"
+      change={change()}
+      size={1080}
+      onClose={onClose}
+    >
+      {({ problem }) => {
+        const fields: FieldsProps = {
+          draft,
+          errors: { ...rejectedFields(problem?.details), ...errors },
+          onChange: (part) => setDraft({ ...draft, ...part }),
+        }
+        return (
+          <>
+            <PaceFields value={kind} extra={STAGED} onChange={setKind} />
+            {kind === 'staged' && (
+              <div className={form.form}>
+                <StageFields {...fields} isStanding />
+                <div className={form.columns}>
+                  <GateFields {...fields} />
+                  <ScheduleFields {...fields} isStanding />
+                </div>
+              </div>
+            )}
+          </>
+        )
+      }}
+    </ChangeDialog>
+  )
+}
