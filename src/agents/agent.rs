@@ -169,12 +169,6 @@ impl Agent {
         Ok(())
     }
 
-    /// Allows a version that failed on the agent to be offered again.
-    pub fn forget_failure(&self, hash: [u8; 32]) {
-        self.state.lock().session.forget_failure(hash);
-        self.wake();
-    }
-
     /// Takes the next server-initiated message for the socket `connection`.
     pub fn next_unsolicited(&self, connection: ConnectionKey, now: BootTime) -> Option<Outgoing> {
         let mut state = self.state.lock();

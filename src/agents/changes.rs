@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ampora_raft::consensus::EffectSink;
 use ampora_raft::effect::Effect;
-use ampora_raft::ids::{ConfigHash, Fence, InstanceUid, NodeId};
+use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -51,9 +51,6 @@ impl AgentSet {
 /// The sessions that this node has lost, each identified by its agent and fence.
 pub type MovedSessions = BTreeSet<(InstanceUid, Fence)>;
 
-/// Failed versions that may be offered to an agent again.
-pub type ClearedFailures = BTreeSet<(InstanceUid, ConfigHash)>;
-
 /// Unprocessed effects, grouped by the task that waits for them.
 #[derive(Debug)]
 pub struct Changes {
@@ -74,7 +71,6 @@ struct ChangeSets {
     deliveries: AgentSet,
     dispatches_changed: bool,
     moved: MovedSessions,
-    cleared_failures: ClearedFailures,
 }
 
 impl Changes {
@@ -105,11 +101,6 @@ impl Changes {
             }
             self.desired.notified().await;
         }
-    }
-
-    /// Takes the failures that were cleared. The affected agents are also in the set from [`Self::next_desired`].
-    pub fn take_cleared_failures(&self) -> ClearedFailures {
-        std::mem::take(&mut self.state.lock().cleared_failures)
     }
 
     /// Waits until a rollout may have progressed.
@@ -198,11 +189,6 @@ impl Changes {
                 state.dispatches_changed = true;
                 (false, true)
             }
-            Effect::FailureForgotten { uid, hash } => {
-                state.cleared_failures.insert((*uid, *hash));
-                state.desired.add(*uid);
-                (true, false)
-            }
             Effect::SessionMoved { .. }
             | Effect::AgentChanged { .. }
             | Effect::ConfigurationChanged { .. }
@@ -237,7 +223,6 @@ impl EffectSink for Changes {
                 | Effect::GroupChanged { .. }
                 | Effect::ConfigurationChanged { .. }
                 | Effect::DeliveryChanged { .. }
-                | Effect::FailureForgotten { .. }
                 | Effect::LeaseChanged { .. }
                 | Effect::PeersChanged
                 | Effect::RolloutChanged { .. } => {}
@@ -268,14 +253,15 @@ impl EffectSink for Changes {
 /// Whether the effect may advance a rollout.
 fn affects_rollout(effect: &Effect) -> bool {
     match effect {
-        Effect::AgentChanged { .. } | Effect::GroupChanged { .. } | Effect::RolloutChanged { .. } => true,
+        Effect::AgentChanged { .. }
+        | Effect::GroupChanged { .. }
+        | Effect::RolloutChanged { .. }
+        | Effect::NodeChanged { .. } => true,
         Effect::SessionMoved { .. }
         | Effect::ConfigurationChanged { .. }
         | Effect::DispatchChanged { .. }
         | Effect::DeliveryChanged { .. }
-        | Effect::NodeChanged { .. }
         | Effect::TokensChanged
-        | Effect::FailureForgotten { .. }
         | Effect::LeaseChanged { .. }
         | Effect::PeersChanged => false,
     }

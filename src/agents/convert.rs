@@ -178,7 +178,6 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
 fn health(tree: &wire::ComponentHealth) -> Health {
     Health {
         healthy: tree.healthy,
-        precedes_offer: false,
         status: redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
         last_error: clip_error(&tree.last_error),
         since: WallTime::ZERO,

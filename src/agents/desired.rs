@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
-use ampora_raft::fleet::Fleet;
+use ampora_raft::fleet::{Basis, Desired, Fleet};
 use ampora_raft::records::{AgentRecord, AgentUpdate};
 
 use super::agent::{Agent, ConnectionState};
@@ -48,17 +48,24 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
     }
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
-    let version = match &state.pending_description {
+    let Desired { version, basis, has_failed, .. } = match &state.pending_description {
         Some(latest) => {
-            let updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
-            fleet.desired(&updated_record).version
+            let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
+            fleet.note_own_move(record, &mut updated_record);
+            fleet.desired(&updated_record)
         }
-        None if record.is_described() => fleet.desired(record).version,
+        None if record.is_described() => fleet.desired(record),
         None => return false,
     };
+    // A rollout tries files again that have failed on the agent in an earlier one.
+    let is_new_attempt =
+        matches!(basis, Basis::Rollout(_)) && !has_failed && record.trial().is_some_and(|it| fleet.is_given_up(it));
+    if let Some(release) = version.as_ref().filter(|it| is_new_attempt && record.config.failed_hash == Some(it.hash)) {
+        state.session.forget_failure(release.hash.0);
+    }
     let desired = version.map(|version| version.hash.0);
     state.session.set_desired(desired);
-    desired.is_none()
+    desired.is_none() && !record.course.is_unverified
 }
 
 /// Builds the report that is committed with this node's claim of an agent, so that a new agent and its data are added

@@ -72,18 +72,19 @@ impl OfferCache {
     }
 
     async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
-        // A rendering has no body of its own, so it is recreated from its template and the values of the variables.
-        let rendering = consensus.view().fleet.renderings(hash).next().cloned();
+        // A release has no body of its own, so its files are rendered from those of its version.
+        let release =
+            consensus.view().fleet.release_with_hash(hash).filter(|it| it.reference.template != hash).cloned();
         let hash_key = consensus.view().fleet.meta().hash_key;
         let body = consensus
-            .read_body(rendering.as_ref().map_or(hash, |found| found.template))
+            .read_body(release.as_ref().map_or(hash, |found| found.reference.template))
             .await
             .map_err(|error| OfferError::Read(hash, error))?
             .ok_or(OfferError::Missing(hash))?;
         let files = decode_files(body.into()).map_err(|error| OfferError::Damaged(hash, error))?;
-        let files = match rendering {
+        let files = match release {
             None => files,
-            Some(rendering) => variables::render(&files, &rendering.values)
+            Some(release) => variables::render(&files, &release.variables)
                 .ok()
                 .filter(|files| hash_key.config_hash(config::hash(files)) == hash)
                 .ok_or(OfferError::Rendering(hash))?,

@@ -23,7 +23,6 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         for (uid, fence) in lost_sessions {
             claims::session_moved(&server, uid, fence);
         }
-        clear_failures(&server);
         let uids = match agents {
             AgentSet::Named(uids) => uids.into_iter().collect(),
             AgentSet::All => server.registry.uids(),
@@ -44,9 +43,6 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
-                // A rollout retries a version by clearing the agent's failure, and this view may already contain such
-                // a retry. Clear the failure in the session first: clearing it after the offer would repeat the offer.
-                clear_failures(&server);
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
@@ -59,15 +55,6 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 agent.wake();
             }
             tokio::task::yield_now().await;
-        }
-    }
-}
-
-/// Lets sessions offer a failed version again after the fleet has cleared its failure.
-fn clear_failures(server: &AgentServer) {
-    for (uid, hash) in server.changes.take_cleared_failures() {
-        if let Some(agent) = server.registry.get(uid) {
-            agent.forget_failure(hash.0);
         }
     }
 }

@@ -304,14 +304,16 @@ fn turns_unhealthy(update: &AgentUpdate, record: Option<&AgentRecord>, last: Opt
     was_healthy == Some(true) && is_unhealthy
 }
 
-/// Whether the update reports the recovery of an agent that was unhealthy before an offer. A rollout does not count
-/// such bad health as a failure.
+/// Whether the update reports the first recovery of an agent since an offer. A rollout does not count the bad
+/// health before it.
 ///
 /// This is urgent: if the recovery waited, a new unhealthy report could overwrite it. The agent would then seem to have
 /// been unhealthy all along, and the rollout would miss the new failure.
 fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
-    let health = record.health.as_ref().zip(update.health.as_ref());
-    health.is_some_and(|(old, new)| old.precedes_offer && new.healthy)
+    let is_healthy = update.health.as_ref().is_some_and(|new| new.healthy);
+    is_healthy
+        && record.is_unhealthy()
+        && record.trial().is_some_and(|it| it.bad_health.precedes_offer || !it.bad_health.has_worked)
 }
 
 /// Whether a value was reported and differs from the stored one.

@@ -7,6 +7,7 @@ use ampora_raft::fleet::limits::{STAGE_NAMED_MAX, STAGES_MAX};
 use ampora_raft::fleet::placement;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Stage};
+use ampora_time::WallTime;
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +16,8 @@ pub struct UncoveredAgent {
     pub uid: InstanceUid,
     /// Whether the agent is connected.
     pub is_connected: bool,
+    pub(crate) is_healthy: bool,
+    pub(crate) first_seen: WallTime,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
     matches_stage: [bool; STAGES_MAX],
@@ -41,6 +44,8 @@ impl Coverage {
         self.uncovered.push(UncoveredAgent {
             uid: record.uid,
             is_connected,
+            is_healthy: !record.is_unhealthy(),
+            first_seen: record.first_seen,
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
                 let selector = stages.get(index).and_then(Stage::selector);
@@ -63,6 +68,35 @@ impl Coverage {
     /// Returns whether the group has no members.
     pub fn is_empty(&self) -> bool {
         self.covered == 0 && self.uncovered.is_empty()
+    }
+
+    /// Returns the number of uncovered members that are connected.
+    pub(crate) fn connected(&self) -> u32 {
+        self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
+    }
+
+    /// Returns the number of those that are not unhealthy.
+    pub(crate) fn connected_and_healthy(&self) -> u32 {
+        self.uncovered.iter().map(|agent| u32::from(agent.is_connected && agent.is_healthy)).sum()
+    }
+
+    /// Returns up to `count` uncovered members that are connected and eligible: healthy ones first, then by placement.
+    pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
+        let mut agents: Vec<_> =
+            self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
+        agents.sort_unstable_by_key(|agent| (!agent.is_healthy, agent.placement));
+        agents.iter().take(count as usize).map(|agent| agent.uid).collect()
+    }
+
+    /// Returns the lowest threshold that adds `count` connected members, or the highest one if that is all of them.
+    pub(crate) fn threshold_for_connected(&self, count: u32) -> u64 {
+        let connected = self.uncovered.iter().filter(|agent| agent.is_connected);
+        let mut placements: Vec<_> = connected.map(|agent| agent.placement).collect();
+        let last_index = (count as usize).saturating_sub(1);
+        if last_index + 1 >= placements.len() {
+            return u64::MAX;
+        }
+        placements.select_nth_unstable(last_index).1.saturating_add(1)
     }
 
     /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are.

@@ -1,7 +1,11 @@
 //! The rollout engine, without I/O: a census of the agents, the planner that turns it into the next step, and the effect
 //! of a change. See `docs/adr/2026-12-26-changes.md`.
 
+pub mod census;
 pub mod coverage;
+mod gates;
 pub mod impact;
 pub mod phase;
+pub mod planner;
 pub mod schedule;
+mod standing;

@@ -32,14 +32,7 @@ fn record() -> AgentRecord {
 }
 
 fn health(healthy: bool, error: &str) -> Health {
-    Health {
-        healthy,
-        precedes_offer: false,
-        status: Arc::from(""),
-        last_error: Arc::from(error),
-        since: WallTime::ZERO,
-        body: None,
-    }
+    Health { healthy, status: Arc::from(""), last_error: Arc::from(error), since: WallTime::ZERO, body: None }
 }
 
 fn health_update(health: Health) -> AgentUpdate {

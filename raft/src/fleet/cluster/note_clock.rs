@@ -53,6 +53,12 @@ impl Fleet {
         DeadlineTime::from_ms(fleet_time.as_ms()) + self.downtime.total_ms
     }
 
+    /// Converts fleet time to the wall time on which the majority of voters agree; `None` until that is recorded.
+    pub fn agreed_wall_time(&self, fleet_time: FleetTime) -> Option<WallTime> {
+        let Downtime { wall_time, at, .. } = *self.downtime;
+        (wall_time != WallTime::ZERO).then(|| wall_time + fleet_time.ms_since(at))
+    }
+
     /// The total time without a leader, and the most recently recorded pair of wall time and fleet time.
     pub fn downtime(&self) -> Downtime {
         *self.downtime

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::ConfigHash;
+use ampora_raft::ids::ReleaseId;
 use ampora_raft::records::Quarantined;
 use ampora_time::WallTime;
 use ampora_view::redact;
@@ -20,8 +20,8 @@ const RECENT_MS: u64 = 60_000;
 /// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.
 #[derive(Debug, Default)]
 pub struct QuarantineTracker {
-    /// The group, version and start time of each known quarantine; `None` before the first check.
-    seen: Option<BTreeSet<(Arc<str>, ConfigHash, WallTime)>>,
+    /// The release and the start time of each known quarantine; `None` before the first check.
+    seen: Option<BTreeSet<(ReleaseId, WallTime)>>,
 }
 
 impl QuarantineTracker {
@@ -29,16 +29,17 @@ impl QuarantineTracker {
     pub fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
         let previously_seen = self.seen.take();
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
-        for rollout in fleet.rollouts() {
-            for quarantine in &rollout.quarantined {
-                let key = (rollout.group.clone(), quarantine.version.hash, quarantine.since);
+        for group in fleet.groups(None) {
+            for quarantine in fleet.quarantines(&group.name) {
+                // A quarantine that another group has inherited is not new.
+                let key = (quarantine.release.id, quarantine.since);
                 let is_new = match &previously_seen {
                     Some(previously_seen) => !previously_seen.contains(&key),
                     None => quarantine.since + RECENT_MS > wall_time,
                 };
                 seen.insert(key);
                 if is_new {
-                    new.push((rollout.group.clone(), quarantine.clone()));
+                    new.push((group.name.clone(), quarantine.clone()));
                 }
             }
         }
@@ -51,8 +52,8 @@ impl QuarantineTracker {
         for (group, quarantine) in self.take_new(fleet, wall_time) {
             tracing::warn!(
                 group = &*group,
-                version = %format_args!("{}@{}", quarantine.version.configuration, quarantine.version.version),
-                reason = &*redact::text(&quarantine.reason),
+                version = %format_args!("{}@{}", quarantine.release.configuration, quarantine.release.version),
+                reason = &*redact::text(&quarantine.reason()),
                 "a configuration is quarantined: too many agents of the group failed with it"
             );
         }

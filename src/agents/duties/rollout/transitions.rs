@@ -22,7 +22,7 @@ pub(super) struct Transitions {
 
 impl Transitions {
     pub(super) fn new(fleet: &Fleet) -> Self {
-        let observe = |open: &Rollout| (open.id, (phase::state(fleet, open), open.gate));
+        let observe = |open: &Rollout| (open.id, (phase::state(open), open.gate));
         Self {
             open: fleet.open_rollouts().map(|open| observe(open)).collect(),
             newest: fleet.rollouts(None).next().map(|record| record.id),
@@ -37,7 +37,7 @@ impl Transitions {
         for record in started.chain(previously_open) {
             let (from, previous_gate) =
                 before.open.get(&record.id).map_or(("none", None), |(state, gate)| (state.as_str(), *gate));
-            let to = phase::state(fleet, record);
+            let to = phase::state(record);
             if from != to.as_str() {
                 counter!(names::ROLLOUT_TRANSITIONS, "from" => from.to_owned(), "to" => to.to_string()).increment(1);
             }

@@ -42,7 +42,7 @@ pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
 }
 
 fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
-    let (configuration, version) = (&quarantine.version.configuration, quarantine.version.version);
+    let (configuration, version) = (&quarantine.release.configuration, quarantine.release.version);
     json!({
         "type": "version.quarantined",
         "id": format!("{group}/{configuration}@{version}/{}", quarantine.since.as_ms()),
@@ -52,7 +52,7 @@ fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
         "configuration": configuration,
         "version": version,
         "failures": quarantine.failures,
-        "reason": &*redact::text(&quarantine.reason),
+        "reason": &*redact::text(&quarantine.reason()),
         // Chat services render this field, so it contains nothing that an agent wrote.
         "text": format!("Ampora quarantined {configuration}@{version} in the group {group}."),
     })

@@ -1,0 +1,234 @@
+//! Takes the census of all open rollouts in one pass over the agents.
+//!
+//! Most groups select agents by labels that the agents report themselves. An enrollment token is *dedicated* to a group
+//! if its labels put its agents into that group. If a group has such a token, members that merely report those labels
+//! are *guests*. All guests with the same token count as one agent toward a gate. Otherwise three fake agents could take
+//! a working release away from the whole group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::fleet::limits::{FAILED_STEP, FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
+use ampora_raft::fleet::{Basis, Fleet};
+use ampora_raft::ids::{InstanceUid, RolloutId};
+use ampora_raft::records::{AgentRecord, Gate, Group, ReleaseReason, Rollout, RolloutFailure, Trial};
+use ampora_time::FleetTime;
+
+use crate::coverage::Coverage;
+use crate::standing::{Standing, Tally};
+
+/// The censuses of all open rollouts.
+#[derive(Debug)]
+pub struct Censuses<'a> {
+    fleet: &'a Fleet,
+    now: FleetTime,
+    by_rollout: BTreeMap<RolloutId, Census>,
+}
+
+/// The agents of one rollout.
+#[derive(Debug)]
+pub struct Census {
+    /// The rollout.
+    pub rollout: Arc<Rollout>,
+    /// The members that each opened stage adds.
+    pub(crate) stages: Vec<Tally>,
+    /// Agents that no stage covers, but that were sent the release or are offered it because it has settled.
+    pub(crate) unstaged: Tally,
+    /// Members that the rollout has yet to reach.
+    pub(crate) waiting: Tally,
+    /// Members that ran the release before. They are no canaries, because the rollout does nothing to them.
+    pub(crate) unchanged: Tally,
+    /// The number of those that work, and that the selector of the current stage matches.
+    pub(crate) unchanged_in_stage: u32,
+    /// The members that later stages can cover.
+    pub(crate) coverage: Coverage,
+    /// The named agents of the current stage.
+    pub(crate) named: Vec<(InstanceUid, Standing)>,
+    /// The gate of the first failed guest of each enrollment token.
+    pub(crate) guest_votes: BTreeMap<Arc<str>, Gate>,
+    /// Agents whose bad health has reached its limit, at most [`FAILED_STEP`].
+    pub(crate) due: Vec<InstanceUid>,
+    pub(crate) failures: Vec<RolloutFailure>,
+    pub(crate) returns: Returns,
+    /// The earliest fleet time at which the standing of an agent changes by itself.
+    pub(crate) changes_at: Option<FleetTime>,
+    has_dedicated_token: bool,
+}
+
+/// The agents of a rollback that have not been restored.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Returns {
+    /// Connected agents that have yet to confirm their way back.
+    pub(crate) pending: u32,
+    /// Connected agents on which the way back has failed.
+    pub(crate) failed: u32,
+    /// Agents that have no way back.
+    pub(crate) stranded: u32,
+}
+
+/// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
+pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
+    let (hash, trial) = (rollout.to.hash, agent.trial().filter(|trial| trial.release == rollout.to.id));
+    agent.runs(hash)
+        && agent.config.sent_hash.is_none_or(|sent| sent == hash)
+        && trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial))
+}
+
+impl<'a> Censuses<'a> {
+    /// Starts a census at this fleet time.
+    pub fn new(fleet: &'a Fleet, now: FleetTime) -> Self {
+        let by_rollout = fleet.open_rollouts().map(|open| (open.id, Census::new(fleet, open))).collect();
+        Self { fleet, now, by_rollout }
+    }
+
+    /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
+    pub fn add(&mut self, agent: &AgentRecord) {
+        let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
+        let of_group = group.and_then(|group| fleet.open_rollout(&group.name));
+        let of_group = of_group.filter(|open| agent.takes_part(&open.to)).map(|open| open.id);
+        let of_trial = agent.trial().and_then(|trial| fleet.rollout_of(trial)).map(|rollout| rollout.id);
+        for id in of_group.into_iter().chain(of_trial.filter(|id| Some(*id) != of_group)) {
+            if let Some(census) = self.by_rollout.get_mut(&id) {
+                let member_of = group.filter(|_| Some(id) == of_group).map(|group| &**group);
+                census.add(fleet, agent, member_of, self.now);
+            }
+        }
+    }
+
+    /// Returns the censuses, the oldest rollout first.
+    pub fn finish(self) -> impl Iterator<Item = Census> + use<> {
+        self.by_rollout.into_values().map(|mut census| {
+            census.failures.sort_by_key(|failure| (failure.message.is_empty(), std::cmp::Reverse(failure.agents)));
+            census
+        })
+    }
+}
+
+impl Census {
+    fn new(fleet: &Fleet, rollout: &Arc<Rollout>) -> Self {
+        let has_dedicated_token = fleet.group(&rollout.group).is_some_and(|group| {
+            fleet.enrollment_tokens(None).any(|token| group.selector.matches_by_server_labels(&token.labels))
+        });
+        Self {
+            rollout: Arc::clone(rollout),
+            stages: vec![Tally::default(); rollout.stages.len()],
+            unstaged: Tally::default(),
+            waiting: Tally::default(),
+            unchanged: Tally::default(),
+            unchanged_in_stage: 0,
+            coverage: Coverage::default(),
+            named: Vec::new(),
+            guest_votes: BTreeMap::new(),
+            due: Vec::new(),
+            failures: Vec::new(),
+            returns: Returns::default(),
+            changes_at: None,
+            has_dedicated_token,
+        }
+    }
+
+    /// Counts an agent. `member_of` is the rollout's group if the agent is a member.
+    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, member_of: Option<&Group>, now: FleetTime) {
+        let rollout = Arc::clone(&self.rollout);
+        let trial = agent.trial().filter(|trial| rollout.has_made(trial));
+        let (standing, changes_at) = Standing::of(fleet, &rollout, (agent, trial), now);
+        match changes_at {
+            Some(at) if at <= now => self.due.extend((self.due.len() < FAILED_STEP).then_some(agent.uid)),
+            _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
+        }
+        let standing = self.discount_guest(fleet, agent, standing);
+        let failure = trial.and_then(|trial| trial.failure.as_deref());
+        if let Some(failure) = failure {
+            count_message(&mut self.failures, agent.uid, &failure.message);
+        }
+        if let Some(trial) = trial.filter(|_| !rollout.is_active()) {
+            self.returns.add(fleet, &rollout, (agent, trial));
+        }
+        let current = rollout.stages.len().checked_sub(1);
+        let tally = if member_of.is_none() {
+            &mut self.unstaged
+        } else if is_unchanged(fleet, &rollout, agent) {
+            let selector = current.and_then(|index| rollout.planned_stage(index)?.selector());
+            self.unchanged_in_stage +=
+                u32::from(standing == Standing::Works && selector.is_some_and(|it| it.matches(agent)));
+            &mut self.unchanged
+        } else if let Some(stage) = rollout.stage_of(agent) {
+            self.coverage.add_covered();
+            if Some(stage) == current && rollout.stages[stage].named.binary_search(&agent.uid).is_ok() {
+                self.named.push((agent.uid, standing));
+            }
+            &mut self.stages[stage]
+        } else {
+            if rollout.is_under_way() {
+                let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && failure.is_none();
+                let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
+                self.coverage.add_uncovered(stages, rollout.to.hash, agent, is_ready);
+            }
+            if trial.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
+        };
+        tally.add(standing, failure.map(|failure| failure.gate), agent.runs(rollout.to.hash));
+    }
+
+    /// Replaces a standing that speaks against the release if the agent is a guest.
+    fn discount_guest(&mut self, fleet: &Fleet, agent: &AgentRecord, standing: Standing) -> Standing {
+        if !self.has_dedicated_token || !Standing::AGAINST.contains(&standing) {
+            return standing;
+        }
+        let group = fleet.group(&self.rollout.group);
+        let is_guest = group.is_some_and(|group| group.selector.depends_on_reports(&agent.server_labels));
+        let Some(enrollment) = fleet.enrollment(agent.uid).filter(|_| is_guest) else {
+            return standing;
+        };
+        if matches!(standing, Standing::Failed | Standing::Unhealthy) {
+            let gate = if standing == Standing::Failed { Gate::Failed } else { Gate::Unhealthy };
+            self.guest_votes.entry(Arc::clone(&enrollment.token)).or_insert(gate);
+        }
+        Standing::Guest
+    }
+
+    /// Returns the sum of the agents that the rollout has reached.
+    pub(crate) fn reached(&self) -> Tally {
+        let mut sum = self.unstaged;
+        self.stages.iter().for_each(|stage| sum += stage);
+        sum
+    }
+}
+
+impl Returns {
+    /// Counts an agent that the withdrawn `rollout` has sent its release, unless the agent is rid of it.
+    fn add(&mut self, fleet: &Fleet, rollout: &Rollout, (agent, trial): (&AgentRecord, &Trial)) {
+        let desired = fleet.desired(agent);
+        // The agent has refused the release, or gone back by itself.
+        let is_rid_of_it = trial.failure.is_some() && agent.running_hash().is_some_and(|hash| hash != rollout.to.hash);
+        let has_left = agent.released().is_some_and(|released| released.reason == ReleaseReason::Goodbye);
+        let is_reachable = fleet.session_valid(agent) && fleet.silence(agent).is_none();
+        match desired.version.filter(|it| it.hash != rollout.to.hash || desired.basis != Basis::Kept) {
+            None => self.stranded += u32::from(!is_rid_of_it && !has_left && !agent.course.is_unverified),
+            // Another group gives the agent the same release.
+            Some(way_back) if way_back.hash == rollout.to.hash => {}
+            Some(way_back) if !is_reachable || agent.runs(way_back.hash) => {}
+            Some(way_back) if agent.config.failed_hash == Some(way_back.hash) => self.failed += 1,
+            Some(_) => self.pending += 1,
+        }
+    }
+}
+
+/// Counts an error message. The last slot of the list has an empty message, and counts all messages without a slot.
+fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
+    let matching = failures.iter().position(|failure| normalized_words(&failure.message).eq(normalized_words(text)));
+    if matching.is_none() && failures.len() < FAILURE_MESSAGES_MAX {
+        let message = if failures.len() + 1 == FAILURE_MESSAGES_MAX { "".into() } else { Arc::clone(text) };
+        failures.push(RolloutFailure { message, agents: 0, examples: Vec::new() });
+    }
+    let position = matching.unwrap_or(failures.len() - 1);
+    let failure = &mut failures[position];
+    failure.agents += 1;
+    failure.examples.extend((failure.examples.len() < FAILURE_EXAMPLES_MAX).then_some(agent));
+}
+
+/// Splits a text into words, and replaces every word that contains a digit, such as an address, with `0`.
+fn normalized_words(text: &str) -> impl Iterator<Item = &str> {
+    let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
+    let words = text.split(move |c| !is_word_char(c)).filter(|word| !word.is_empty());
+    words.map(|word| if word.bytes().any(|byte| byte.is_ascii_digit()) { "0" } else { word })
+}
