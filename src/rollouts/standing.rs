@@ -8,7 +8,7 @@ use ampora_time::FleetTime;
 
 /// What is known about an agent and the release of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub(crate) enum Standing {
     /// It is connected, has confirmed the release, and is not unhealthy.
     Works,
     /// It is connected, and has not been sent the release.
@@ -102,7 +102,7 @@ impl Standing {
 
 /// The number of agents with each standing, and the counts that operators see.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub(crate) struct Tally {
     by_standing: [u32; Absent as usize + 1],
     pub(crate) shown: RolloutCounts,
 }
