@@ -2,8 +2,16 @@
 //!
 //! Refused clients get a retry delay that spreads their reconnects over time. The caller passes in the current time and
 //! random numbers, so the logic is deterministic.
+//!
+//! The accept rate applies twice: to TLS handshakes, which are charged to the client's network because its token is
+//! not known yet, and to connections, which are charged to the consumer of their first request.
 
+use std::net::IpAddr;
+
+use ampora_base::net::limits::{Consumer, SharedRate};
 use ampora_time::BootTime;
+
+use super::limits::SHARE_PERCENT;
 
 /// The admission state of one listener.
 #[derive(Debug)]
@@ -13,8 +21,8 @@ pub(super) struct Admission {
     open_connections: usize,
     /// Whether the process is close to its memory limit.
     is_memory_low: bool,
-    /// The budget for new connections. All budgets are counted in thousandths of a connection.
-    accept_budget: u64,
+    connection_rate: SharedRate,
+    handshake_rate: SharedRate,
     /// The estimated number of refused clients that have yet to retry, in thousandths. It shrinks at the accept rate.
     backlog: u64,
     /// The budget for TLS handshakes with refused clients.
@@ -34,6 +42,10 @@ pub(super) struct Overloaded {
 /// The cost of one connection. Budgets are counted in thousandths of a connection.
 const CONNECTION_COST: u64 = 1000;
 
+/// The backlog is at most what the accept rate admits in this time, so that a client that ignores its refusals cannot
+/// raise the retry delays of others beyond five minutes.
+const BACKLOG_SECONDS_MAX: u64 = 200;
+
 /// Handshakes that only deliver a refusal are limited to the accept rate divided by this number.
 const REFUSAL_DIVISOR: u64 = 2;
 
@@ -48,7 +60,8 @@ impl Admission {
             rate_per_second: rate_per_second.max(1),
             open_connections: 0,
             is_memory_low: false,
-            accept_budget: u64::from(rate_per_second.max(1)) * CONNECTION_COST,
+            connection_rate: SharedRate::new(rate_per_second.max(1), SHARE_PERCENT, now),
+            handshake_rate: SharedRate::new(rate_per_second.max(1), SHARE_PERCENT, now),
             backlog: 0,
             refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR).max(CONNECTION_COST),
             suspect_budget: suspect_budget_max(rate_per_second),
@@ -56,26 +69,36 @@ impl Admission {
         }
     }
 
-    /// Admits a connection. `random` is a random number for the retry delay.
+    /// Admits a connection. `handshake_with` is the client's address if a TLS handshake follows, and `random` is a
+    /// random number for the retry delay.
     ///
     /// # Errors
-    /// Fails if the connection limit or the accept rate is reached, or if memory is low.
-    pub(super) fn admit(&mut self, now: BootTime, random: u64) -> Result<(), Overloaded> {
-        self.refill(now);
+    /// Fails if the connection limit or the client's share of handshakes is reached, or if memory is low.
+    pub(super) fn admit(
+        &mut self,
+        handshake_with: Option<IpAddr>,
+        now: BootTime,
+        random: u64,
+    ) -> Result<(), Overloaded> {
         let has_capacity = self.open_connections < self.connections_max && !self.is_memory_low;
-        if has_capacity && self.accept_budget >= CONNECTION_COST {
-            self.accept_budget -= CONNECTION_COST;
+        let take_handshake = |client: IpAddr| self.handshake_rate.take(&Consumer::Network(client.into()), now);
+        if has_capacity && handshake_with.is_none_or(take_handshake) {
             self.open_connections += 1;
             return Ok(());
         }
         Err(self.refuse(now, random))
     }
 
+    /// Charges an admitted connection to the consumer's share of the accept rate, and returns whether it fits.
+    pub(super) fn try_charge(&mut self, consumer: &Consumer, now: BootTime) -> bool {
+        self.connection_rate.take(consumer, now)
+    }
+
     /// Records that a client is refused, and chooses its retry delay with the random number `random`.
     pub(super) fn refuse(&mut self, now: BootTime, random: u64) -> Overloaded {
         self.refill(now);
-        self.backlog += CONNECTION_COST;
         let rate = u64::from(self.rate_per_second);
+        self.backlog = (self.backlog + CONNECTION_COST).min(BACKLOG_SECONDS_MAX * rate * CONNECTION_COST);
         // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
         let wait_ms = 1000 + random % (spread_ms + 1);
@@ -108,10 +131,9 @@ impl Admission {
         is_allowed
     }
 
-    /// Refunds the rate budget of an admitted connection whose request was refused.
-    pub(super) fn refund(&mut self) {
-        let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
-        self.accept_budget = (self.accept_budget + CONNECTION_COST).min(burst);
+    /// Refunds the handshake of a client that has failed to authenticate.
+    pub(super) fn refund_handshake(&mut self, client: IpAddr) {
+        self.handshake_rate.refund(&Consumer::Network(client.into()));
     }
 
     /// Records that an admitted connection has closed.
@@ -134,7 +156,6 @@ impl Admission {
         self.last_refill_at = self.last_refill_at.max(now);
         let refill_amount = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
         let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
-        self.accept_budget = self.accept_budget.saturating_add(refill_amount).min(burst);
         self.backlog = self.backlog.saturating_sub(refill_amount);
         let refusal_budget = self.refusal_budget.saturating_add(refill_amount / REFUSAL_DIVISOR);
         self.refusal_budget = refusal_budget.min((burst / REFUSAL_DIVISOR).max(CONNECTION_COST));
@@ -149,26 +170,51 @@ fn suspect_budget_max(rate_per_second: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
+
+    const CLIENT: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
 
     #[test]
     fn closing_a_connection_frees_capacity() {
         let mut admission = Admission::new(2, 100, BootTime::ZERO);
-        assert!(admission.admit(BootTime::ZERO, 0).is_ok() && admission.admit(BootTime::ZERO, 0).is_ok());
-        assert!(admission.admit(BootTime::ZERO, 0).is_err());
+        assert!(
+            admission.admit(CLIENT, BootTime::ZERO, 0).is_ok() && admission.admit(CLIENT, BootTime::ZERO, 0).is_ok()
+        );
+        assert!(admission.admit(CLIENT, BootTime::ZERO, 0).is_err());
         admission.release();
-        assert!(admission.admit(BootTime::ZERO, 0).is_ok());
+        assert!(admission.admit(CLIENT, BootTime::ZERO, 0).is_ok());
         assert_eq!(admission.open_connections(), 2);
     }
 
     #[test]
     fn admissions_are_limited_to_the_accept_rate_after_a_burst() {
         let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
-        let burst = (0..1000).filter(|_| admission.admit(BootTime::ZERO, 0).is_ok()).count();
-        assert_eq!(burst, 100);
-        let in_next_second: usize =
-            (1..=1000).map(|ms| (0..10).filter(|_| admission.admit(BootTime::from_ms(ms), 0).is_ok()).count()).sum();
+        let burst = (0..1000).filter(|_| admission.admit(CLIENT, BootTime::ZERO, 0).is_ok()).count();
+        assert_eq!(burst, 95);
+        let in_next_second: usize = (1..=1000)
+            .map(|ms| (0..10).filter(|_| admission.admit(CLIENT, BootTime::from_ms(ms), 0).is_ok()).count())
+            .sum();
         assert_eq!(in_next_second, 100);
+        let other_address = Some([192, 0, 2, 1].into());
+        assert!(admission.admit(other_address, BootTime::from_ms(1000), 0).is_ok());
+    }
+
+    #[test]
+    fn one_token_leaves_a_part_of_the_accept_rate() {
+        let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
+        let charged = ["greedy", "other"].map(|token| {
+            (0..1000).filter(|_| admission.try_charge(&Consumer::Token(token.into()), BootTime::ZERO)).count()
+        });
+        assert_eq!(charged, [95, 5]);
+    }
+
+    #[test]
+    fn a_flood_of_refusals_raises_retry_delays_to_five_minutes_at_most() {
+        let mut admission = Admission::new(0, 10, BootTime::ZERO);
+        let waits = (0..400_000).map(|random| admission.refuse(BootTime::ZERO, random).retry_after_seconds);
+        assert_eq!(waits.max(), Some(301));
     }
 
     #[test]
@@ -176,9 +222,9 @@ mod tests {
         let mut admission = Admission::new(usize::MAX, 2000, BootTime::ZERO);
         let mut random = 1_u64;
         let mut waits = std::collections::BTreeMap::<u64, u32>::new();
-        for _ in 0..18_000 {
+        for _ in 0..17_900 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            if let Err(refusal) = admission.admit(BootTime::ZERO, random >> 16) {
+            if let Err(refusal) = admission.admit(CLIENT, BootTime::ZERO, random >> 16) {
                 assert!(refusal.retry_after_seconds >= 1);
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
@@ -208,20 +254,23 @@ mod tests {
     fn unauthenticated_clients_do_not_use_the_accept_budget() {
         let mut admission = Admission::new(usize::MAX, 100, BootTime::ZERO);
         for _ in 0..1_000 {
-            assert!(admission.admit(BootTime::ZERO, 0).is_ok());
+            assert!(admission.admit(CLIENT, BootTime::ZERO, 0).is_ok());
             admission.release();
-            admission.refund();
+            admission.refund_handshake(CLIENT.unwrap());
         }
         let handshakes = (0..1_000).filter(|_| admission.try_suspect_handshake(BootTime::ZERO));
         assert_eq!(handshakes.count(), 10);
-        let agents = (0..1_000).filter(|_| admission.admit(BootTime::ZERO, 0).is_ok());
-        assert_eq!(agents.count(), 100);
+        let agents = (0..1_000).filter(|_| admission.admit(CLIENT, BootTime::ZERO, 0).is_ok());
+        assert_eq!(agents.count(), 95);
         assert!(admission.try_suspect_handshake(BootTime::from_ms(1_000)));
     }
 
     #[test]
     fn retry_delay_is_short_without_a_backlog() {
         let mut admission = Admission::new(0, 2000, BootTime::ZERO);
-        assert_eq!(admission.admit(BootTime::ZERO, u64::MAX).map_err(|r| r.retry_after_seconds <= 2), Err(true));
+        assert_eq!(
+            admission.admit(CLIENT, BootTime::ZERO, u64::MAX).map_err(|r| r.retry_after_seconds <= 2),
+            Err(true)
+        );
     }
 }

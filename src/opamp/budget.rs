@@ -8,16 +8,16 @@
 //! as *lanes*, each of which fits a message of the maximum size. A consumer gets one lane at a time, for its oldest
 //! waiting message, so a consumer that stalls cannot keep the messages of the others from completing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ampora_base::net::limits::{Consumer, Shares};
+use ampora_base::net::limits::{Consumer, FairQueue, Shares};
 use parking_lot::Mutex;
 
-/// The size above which a message counts against the budget. The memory for smaller messages is bounded by the number
-/// of connections and polls.
-pub(super) const LARGE_BYTES: usize = 64 * 1024;
+/// The size above which a message counts against the budget. A smaller one fits into one read from a socket, so its
+/// connection could hold that much memory anyway.
+pub(super) const LARGE_BYTES: usize = 16 * 1024;
 
 /// The minimum budget of a node. It is raised if necessary to fit the lanes and one more message of the maximum size.
 const BUDGET_BYTES_MIN: usize = 256 * 1024 * 1024;
@@ -49,8 +49,7 @@ impl MemoryBudget {
             message_bytes_max,
             last_ticket: 0,
             grants: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            turns: VecDeque::new(),
+            waiting: FairQueue::default(),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)) }
     }
@@ -79,10 +78,8 @@ struct Ledger {
     message_bytes_max: usize,
     last_ticket: Ticket,
     grants: BTreeMap<Ticket, Grant>,
-    /// The waiting messages of each consumer in `turns`, with the size that they ask for.
-    waiting: BTreeMap<Consumer, BTreeMap<Ticket, (usize, Waker)>>,
-    /// The order in which consumers are offered released memory.
-    turns: VecDeque<Consumer>,
+    /// The waiting messages, with the size that they ask for.
+    waiting: FairQueue<Ticket, (usize, Waker)>,
 }
 
 impl Ledger {
@@ -116,21 +113,14 @@ impl Ledger {
 
     /// Grows the grant of a message, unless an older message of the consumer is waiting. Otherwise queues the message.
     fn grow_or_queue(&mut self, consumer: &Consumer, ticket: Ticket, bytes: usize, waker: &Waker) {
-        let oldest = self.waiting.get(consumer).and_then(BTreeMap::first_key_value);
-        if oldest.is_none_or(|(oldest, _)| ticket < *oldest) && self.grow(consumer, ticket, bytes) {
-            return;
+        let is_oldest = self.waiting.first_of(consumer).is_none_or(|oldest| ticket < oldest);
+        if !(is_oldest && self.grow(consumer, ticket, bytes)) {
+            self.waiting.insert(consumer.clone(), ticket, (bytes, waker.clone()));
         }
-        let queue = self.waiting.entry(consumer.clone()).or_insert_with(|| {
-            self.turns.push_back(consumer.clone());
-            BTreeMap::new()
-        });
-        queue.insert(ticket, (bytes, waker.clone()));
     }
 
     fn release(&mut self, consumer: &Consumer, ticket: Ticket) {
-        if let Some(queue) = self.waiting.get_mut(consumer) {
-            queue.remove(&ticket);
-        }
+        self.waiting.remove(consumer, ticket);
         match self.grants.remove(&ticket) {
             Some(Grant::Pool(bytes)) => self.pool.give_back(consumer, bytes),
             Some(Grant::Lane) => self.lanes.give_back(consumer, 1),
@@ -142,21 +132,17 @@ impl Ledger {
     /// Offers free memory to the oldest waiting message of each consumer in turn.
     fn serve_waiting(&mut self) {
         let mut refusals = 0;
-        while refusals < self.turns.len().min(REFUSALS_MAX)
-            && let Some(consumer) = self.turns.pop_front()
+        while refusals < self.waiting.consumer_count().min(REFUSALS_MAX)
+            && let Some((consumer, ticket, &(bytes, _))) = self.waiting.next_turn()
         {
-            let mut queue = self.waiting.remove(&consumer).unwrap_or_default();
-            let Some(oldest) = queue.first_entry() else {
-                continue;
-            };
-            if self.grow(&consumer, *oldest.key(), oldest.get().0) {
-                oldest.remove().1.wake();
+            if self.grow(&consumer, ticket, bytes)
+                && let Some((_, waker)) = self.waiting.remove(&consumer, ticket)
+            {
+                waker.wake();
                 refusals = 0;
             } else {
                 refusals += 1;
             }
-            self.waiting.insert(consumer.clone(), queue);
-            self.turns.push_back(consumer);
         }
     }
 }

@@ -27,7 +27,7 @@ pub struct ClientInfo {
 impl ClientInfo {
     /// Returns the party that is charged for the client's use of shared limits.
     pub(super) fn consumer(&self) -> Consumer {
-        self.token.clone().map_or_else(|| Consumer::Network(self.client.into()), Consumer::Token)
+        Consumer::of(self.token.clone(), Some(self.client))
     }
 }
 

@@ -13,10 +13,10 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::poll_proceed;
 
-use super::budget::Reservation;
+use super::budget::{LARGE_BYTES, Reservation};
 
-/// The maximum number of bytes per read from a socket.
-const SCRATCH_BYTES: usize = 16 * 1024;
+/// The maximum number of bytes per read from a socket. A message that arrives in one read needs no budget.
+const SCRATCH_BYTES: usize = LARGE_BYTES;
 
 /// The maximum size of a frame header: 2 fixed bytes, 8 for the length and 4 for the mask.
 const HEADER_BYTES_MAX: usize = 14;

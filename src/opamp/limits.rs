@@ -16,8 +16,8 @@ pub(super) const PENDING_MAX: usize = 4096;
 /// The number of pending connections above which the shorter timeout applies.
 pub(super) const PENDING_BUSY: usize = PENDING_MAX / 2;
 
-/// A consumer's share of `opamp.max_connections` and of [`MULTIPLEXED_POLLS_MAX`]. It is high because a fleet often
-/// has a single token.
+/// A consumer's share of `opamp.max_connections`, of the accept rate and of [`MULTIPLEXED_POLLS_MAX`]. It is high
+/// because a fleet often has a single token.
 pub(super) const SHARE_PERCENT: usize = 95;
 
 /// The maximum number of polls in progress on all HTTP/2 connections. A poll usually takes less than a millisecond.

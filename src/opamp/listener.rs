@@ -81,9 +81,9 @@ impl<A: AgentHandler> OpampListener<A> {
         Duration::from_millis(entropy::number() % spread_ms.saturating_add(1))
     }
 
-    fn admit(self: &Arc<Self>) -> Result<AdmissionPermit<A>, Overloaded> {
+    fn admit(self: &Arc<Self>, handshake_with: Option<IpAddr>) -> Result<AdmissionPermit<A>, Overloaded> {
         let now = SystemClock.boot_time();
-        self.admission.lock().admit(now, entropy::number())?;
+        self.admission.lock().admit(handshake_with, now, entropy::number())?;
         Ok(AdmissionPermit { shared: self.clone(), place: OnceLock::new() })
     }
 
@@ -102,7 +102,7 @@ impl<A: AgentHandler> OpampListener<A> {
             let is_allowed = self.admission.lock().try_suspect_handshake(now);
             return is_allowed.then_some(AdmissionState::Undecided);
         }
-        match self.admit() {
+        match self.admit(Some(client)) {
             Ok(permit) => Some(AdmissionState::Admitted(Arc::new(permit))),
             Err(refusal) if self.admission.lock().try_refusal_handshake(SystemClock.boot_time()) => {
                 Some(AdmissionState::Refused(refusal))
@@ -124,10 +124,10 @@ impl<A: AgentHandler> AdmissionPermit<A> {
     /// Charges the connection to the client, unless an earlier request has been charged for it.
     fn charge(self: Arc<Self>, client: &ClientInfo) -> Result<Arc<Self>, Overloaded> {
         if self.place.get().is_none() {
-            let Some(place) = self.shared.connections.take(client.consumer()) else {
-                self.shared.admission.lock().refund();
-                return Err(self.shared.refuse());
-            };
+            let (shared, consumer) = (&self.shared, client.consumer());
+            let place = shared.connections.take(consumer.clone());
+            let place = place.filter(|_| shared.admission.lock().try_charge(&consumer, SystemClock.boot_time()));
+            let place = place.ok_or_else(|| shared.refuse())?;
             self.place.get_or_init(|| place);
         }
         Ok(self)
@@ -176,14 +176,14 @@ impl<A: AgentHandler> HttpConnection<A> {
     /// Returns the connection's permit, acquiring it if necessary.
     ///
     /// # Errors
-    /// Fails if the connection limit, the client's share of it or the accept rate is reached.
+    /// Fails if the connection limit is reached, or the client's share of it or of the accept rate.
     pub(super) fn permit(&self, client: &ClientInfo) -> Result<Arc<AdmissionPermit<A>>, Overloaded> {
         let mut state = self.state.lock();
         state.slot = None;
         let decision = match std::mem::replace(&mut state.admission, AdmissionState::Undecided) {
             AdmissionState::Admitted(permit) => Ok(permit),
             AdmissionState::Refused(refusal) => Err(refusal),
-            AdmissionState::Undecided => self.shared.admit().map(Arc::new),
+            AdmissionState::Undecided => self.shared.admit(None).map(Arc::new),
         };
         match decision.and_then(|permit| permit.charge(client)) {
             Ok(permit) => {
@@ -208,7 +208,7 @@ impl<A: AgentHandler> HttpConnection<A> {
             std::mem::replace(&mut state.admission, AdmissionState::Undecided)
         };
         drop(permit);
-        self.shared.admission.lock().refund();
+        self.shared.admission.lock().refund_handshake(self.source_address);
     }
 
     /// Returns the client address of a request with these headers.
@@ -452,3 +452,6 @@ fn count_closed(why: CutReason) {
         CutReason::Silent | CutReason::Unread => count_cut(LISTENER, why),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -42,7 +42,7 @@ fn tokens_that_stall_stay_within_the_budget_and_leave_room_for_another() {
     assert!(fits(&mut reservation(&budget, "d"), MESSAGE_BYTES_MAX));
     drop(stalled);
     let ledger = budget.ledger.lock();
-    assert!(ledger.grants.is_empty() && ledger.waiting.is_empty() && ledger.turns.is_empty());
+    assert!(ledger.grants.is_empty() && ledger.waiting.is_empty());
 }
 
 #[tokio::test]

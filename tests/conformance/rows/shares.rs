@@ -11,6 +11,7 @@ use crate::ws::{BINARY, End, PING, Ws};
 pub(crate) const SHARE_TESTS: &[(&str, fn())] = &[
     ("frame_headers_without_payload_block_nobody", frame_headers_without_payload_block_nobody),
     ("one_token_cannot_hold_all_connections", one_token_cannot_hold_all_connections),
+    ("one_token_cannot_use_up_the_accept_rate", one_token_cannot_use_up_the_accept_rate),
 ];
 
 fn open(server: &Server, token: &str) -> Result<Ws, u16> {
@@ -44,4 +45,11 @@ fn one_token_cannot_hold_all_connections() {
     let _held = Vec::from_iter((0..38).map(|_| open(&server, &greedy).unwrap()));
     assert_eq!(open(&server, &greedy).err(), Some(503));
     assert_eq!(Agent::with_token(&server, Via::WebSocket, messages::uid(), &other).hello().error_response, None);
+}
+
+fn one_token_cannot_use_up_the_accept_rate() {
+    let server = Server::start(&["opamp.auth=token", "opamp.accept_rate_per_second=20"]);
+    let [(_, greedy), (_, other)] = [(); 2].map(|()| server.create_enrollment_token(&json!({})));
+    let _opened = Vec::from_iter((0..100).map_while(|_| open(&server, &greedy).ok()));
+    assert_eq!(open(&server, &other).err(), None);
 }

@@ -1,9 +1,13 @@
-//! Limits shared by all listeners: a share for each token or address, slots with eviction, and a write timeout.
+//! Limits shared by all listeners: shares and turns for each consumer, slots with eviction, and a write timeout.
 
+mod fair_queue;
+mod rate;
 mod shares;
 mod slots;
 mod write_timeout;
 
+pub use fair_queue::FairQueue;
+pub use rate::SharedRate;
 pub use shares::{ClientNetwork, Consumer, Place, SharedLimit, Shares};
 pub use slots::{ConnectionSlot, ConnectionSlots};
 pub use write_timeout::WriteTimeout;

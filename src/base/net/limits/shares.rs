@@ -31,6 +31,14 @@ pub enum Consumer {
     Network(ClientNetwork),
 }
 
+impl Consumer {
+    /// Returns the consumer of a client: its token, or else its network. Clients without a known address are one
+    /// consumer.
+    pub fn of(token: Option<Arc<str>>, address: Option<IpAddr>) -> Self {
+        token.map_or_else(|| Self::Network(address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()).into()), Self::Token)
+    }
+}
+
 /// The amounts of one limit that its consumers hold.
 #[derive(Debug)]
 pub struct Shares {
