@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ampora_base::net::limits::Consumer;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
@@ -92,6 +93,11 @@ impl ConnectionState {
     /// Returns the boot time from which silence is measured. Pongs count only if no heartbeats are expected.
     pub fn silent_since(&self) -> BootTime {
         if self.expects_heartbeats { self.last_seen } else { self.alive_at() }
+    }
+
+    /// Returns the party that is charged for the agent's claims and reports.
+    pub fn consumer(&self) -> Consumer {
+        Consumer::of(self.token.clone(), self.client)
     }
 
     /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.

@@ -138,7 +138,7 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
         }
         let expected_fence = recorded.map(|session| session.fence);
         let details = (claim.transport, claim.first_report.clone());
-        let outcome = server.batches.claim(uid, expected_fence, details);
+        let outcome = server.batches.claim(uid, agent.with(|state| state.consumer()), expected_fence, details);
         match outcome.await {
             Ok(OpOutcome::Granted { fence, created, .. }) => {
                 count_claim("granted");

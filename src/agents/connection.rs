@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
+use ampora_base::net::limits::Consumer;
 use ampora_opamp::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
 };
@@ -184,6 +185,7 @@ impl AgentSocket {
                     let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
                     return (Reply::without_session(&self.source, &denial), false);
                 };
+                gateway.last_token = Some(token.clone());
                 forwarded_source = MessageSource { token: Some(token), ..self.source.clone() };
                 &forwarded_source
             }
@@ -191,6 +193,12 @@ impl AgentSocket {
         };
         let malformed = incoming.is_err();
         (exchange::handle(&self.server, source, agent, incoming), malformed)
+    }
+
+    /// Returns the party that was charged for the socket's last message.
+    fn consumer(&self) -> Consumer {
+        let forwarded_token = self.gateway.as_ref().and_then(|gateway| gateway.last_token.clone());
+        forwarded_token.map_or_else(|| self.source.consumer(), Consumer::Token)
     }
 
     /// Answers a message without a uid in which a gateway asks whether an agent may connect. Returns `None` for any
@@ -285,7 +293,10 @@ impl AgentConnection for AgentSocket {
     fn may_wait(&self) -> bool {
         let server = &self.server;
         let is_admitted = self.agents.is_empty() || self.admitted_messages > 0;
-        server.batches.is_congested() && !is_admitted && server.may_act()
+        server.batches.is_congested()
+            && !is_admitted
+            && server.batches.has_backlog(&self.consumer())
+            && server.may_act()
     }
 
     fn has_push(&self) -> bool {

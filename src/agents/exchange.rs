@@ -251,7 +251,7 @@ fn process(
     };
     drop(state);
     if let Some(report) = outcome.report {
-        record_report(server, agent, &report, parts);
+        record_report(server, source, agent, &report, parts);
     }
     server.pending_marks.finish_deliveries(uid, outcome.events);
     if outcome.goodbye {
@@ -269,13 +269,19 @@ fn process(
 }
 
 /// Stores the bodies of a report, and queues it for history and for the log. `parts` are converted now if necessary.
-fn record_report(server: &AgentServer, agent: &Agent, report: &Report, parts: Option<Box<LargeParts>>) {
+fn record_report(
+    server: &AgentServer,
+    source: &MessageSource,
+    agent: &Agent,
+    report: &Report,
+    parts: Option<Box<LargeParts>>,
+) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_time) = (server.body_reporter(agent.uid), server.clock.wall_time());
     let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
     recorder::record_report(server, agent, report, &update, &parts);
     let (consensus, now) = (&server.consensus, server.clock.boot_time());
-    server.batches.report(agent.uid, update, consensus, now);
+    server.batches.report(agent.uid, source.consumer(), update, consensus, now);
 }
 
 /// Lets the session handle the message, and schedules the session's next timeout.

@@ -73,7 +73,7 @@ pub(super) fn identify(server: &AgentServer, source: &MessageSource, incoming: I
         }
         if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
             // The outcome is irrelevant: a concurrent rename has the same result (C-068).
-            drop(server.batches.rename(uid, new));
+            drop(server.batches.rename(uid, new, source.consumer()));
         }
     }
     let description = incoming.message.agent_description.as_ref();

@@ -111,7 +111,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     });
     let Some(hash) = receipt.offer else { return };
     let update = AgentUpdate { sent_hash: Some(ConfigHash(hash)), ..AgentUpdate::default() };
-    server.batches.report(agent.uid, update, &server.consensus, now);
+    server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);
 }
 
 /// Builds a minimal acknowledgement.

@@ -3,11 +3,16 @@
 //! The first update is due immediately. Later ones are merged and, unless urgent, proposed at most
 //! every five seconds, so that crash-looping agents cannot flood the log.
 
+mod schedule;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use ampora_base::net::limits::Consumer;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
 use ampora_time::BootTime;
+
+use self::schedule::Schedule;
 
 /// The minimum interval between updates of fields that the server acts on, such as labels and health.
 const STATE_INTERVAL_MS: u64 = 5_000;
@@ -19,8 +24,8 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub struct PendingReports {
     pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
-    /// The agents with a pending update that is not held, ordered by due time.
-    due: BTreeSet<(BootTime, InstanceUid)>,
+    /// The agents with a pending update that is not held.
+    due: Schedule,
     last_proposed: BTreeMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until this node's claim of them is granted or has failed.
     held: BTreeSet<InstanceUid>,
@@ -38,6 +43,7 @@ struct PendingUpdate {
     unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
     due_at: BootTime,
+    consumer: Consumer,
 }
 
 /// An agent's last proposed update.
@@ -64,13 +70,20 @@ enum Urgency {
 impl PendingReports {
     /// Merges `update` into the agent's pending update. `record` is the committed state, without
     /// updates in flight.
-    pub fn add(&mut self, uid: InstanceUid, update: AgentUpdate, record: Option<&AgentRecord>, now: BootTime) {
+    pub fn add(
+        &mut self,
+        uid: InstanceUid,
+        consumer: Consumer,
+        update: AgentUpdate,
+        record: Option<&AgentRecord>,
+        now: BootTime,
+    ) {
         // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
         // hide how long it has been waiting.
         let earliest = self.pending.get(&uid).map_or(now, |earlier| earlier.due_at.min(now));
         let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
-                self.due.remove(&(earlier.due_at, uid));
+                self.due.remove(earlier.due_at, uid);
                 let overwritten = overwritten_failure(&earlier.update, &update);
                 let unhealthy = unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
                 (overwritten.or(earlier.failed), unhealthy, merge(earlier.update, update))
@@ -95,24 +108,26 @@ impl PendingReports {
             (Urgency::Text, Some(last)) => earliest.max(last + TEXT_INTERVAL_MS),
         };
         if !self.held.contains(&uid) {
-            self.due.insert((due_at, uid));
+            self.due.insert(due_at, uid, consumer.clone());
         }
-        let pending = PendingUpdate { failed, unhealthy, update, due_at };
+        let pending = PendingUpdate { failed, unhealthy, update, due_at, consumer };
         self.pending.insert(uid, Box::new(pending));
     }
 
-    /// Takes the update with the earliest due time, if it is due at `now`.
-    pub fn take_next_due(&mut self, now: BootTime) -> Option<(InstanceUid, AgentUpdate)> {
-        let (due_at, uid) = *self.due.first()?;
-        if due_at > now {
-            return None;
-        }
+    /// Passes the turn to the next consumer with an update that is due at `now`. Returns it, and its agent that has
+    /// waited longest.
+    pub fn next_turn(&mut self, now: BootTime) -> Option<(Consumer, InstanceUid)> {
+        self.due.next_turn(now)
+    }
+
+    /// Like [`Self::take`], and starts the interval that the agent's next update has to wait.
+    pub fn take_and_throttle(&mut self, uid: InstanceUid, now: BootTime) -> Option<AgentUpdate> {
         let update = self.take(uid)?;
         let is_healthy = update.health.as_ref().map(|health| health.healthy);
         let was_healthy = self.last_proposed.get(&uid).and_then(|last| last.healthy);
         let proposed = LastProposed { at: now, healthy: is_healthy.or(was_healthy) };
         self.last_proposed.insert(uid, proposed);
-        Some((uid, update))
+        Some(update)
     }
 
     /// Marks one of the agent's updates as no longer in flight.
@@ -138,7 +153,7 @@ impl PendingReports {
             });
         }
         let pending = self.pending.remove(&uid)?;
-        self.due.remove(&(pending.due_at, uid));
+        self.due.remove(pending.due_at, uid);
         Some(pending.update)
     }
 
@@ -146,7 +161,7 @@ impl PendingReports {
     pub fn hold(&mut self, uid: InstanceUid) {
         self.held.insert(uid);
         if let Some(pending) = self.pending.get(&uid) {
-            self.due.remove(&(pending.due_at, uid));
+            self.due.remove(pending.due_at, uid);
         }
     }
 
@@ -155,7 +170,7 @@ impl PendingReports {
         if self.held.remove(&uid)
             && let Some(pending) = self.pending.get(&uid)
         {
-            self.due.insert((pending.due_at, uid));
+            self.due.insert(pending.due_at, uid, pending.consumer.clone());
         }
     }
 
@@ -176,14 +191,14 @@ impl PendingReports {
     pub fn drop_pending(&mut self, uid: InstanceUid) -> bool {
         let pending = self.pending.remove(&uid);
         if let Some(pending) = &pending {
-            self.due.remove(&(pending.due_at, uid));
+            self.due.remove(pending.due_at, uid);
         }
         pending.is_some()
     }
 
     /// Drops all pending updates and returns their agents.
     pub fn drop_all(&mut self) -> BTreeSet<InstanceUid> {
-        self.due.clear();
+        self.due = Schedule::default();
         self.last_proposed.clear();
         std::mem::take(&mut self.pending).into_keys().collect()
     }
@@ -201,7 +216,7 @@ impl PendingReports {
 
     /// Returns the time at which the next update is due.
     pub fn next_due(&self) -> Option<BootTime> {
-        self.due.first().map(|(due_at, _)| *due_at)
+        self.due.next_due()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ampora_base::net::limits::Consumer;
 use ampora_base::telemetry::refusals::log_refusal_with;
 use ampora_proto::identity::POLLS;
 use ampora_proto::session::ConnectionKey;
@@ -50,6 +51,11 @@ impl MessageSource {
             Channel::Socket(_, wake) => Some(wake),
             Channel::Polling { .. } | Channel::ForwardedPoll => None,
         }
+    }
+
+    /// Returns the party that is charged for the message.
+    pub fn consumer(&self) -> Consumer {
+        Consumer::of(self.token.clone(), self.client)
     }
 
     /// Returns the transport that the agent uses.

@@ -61,7 +61,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         }
         Action::Release(fence, reason) => {
             let last_sequence = state.session.resumable_sequence();
-            server.batches.release(uid, fence, reason, last_sequence);
+            server.batches.release(uid, &state.consumer(), fence, reason, last_sequence);
         }
         Action::ConnectionLost(connection) => {
             state.holder.connection_gone(connection);

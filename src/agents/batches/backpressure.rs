@@ -7,18 +7,28 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_base::net::limits::Consumer;
+
 use super::{Batcher, OpQueue};
 
 /// The number of queued session operations at which gateways wait. A few full batches keep the log busy.
 const BACKLOG_MAX: usize = 1024;
 
+/// The number of queued operations from which a consumer's gateways wait. Below it, others have caused the congestion.
+const OWN_BACKLOG_MIN: usize = 16;
+
 /// The longest wait for one message. The other agents of the gateway get no replies in the meantime.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Batcher {
-    /// Returns whether gateways should wait before they introduce another agent.
+    /// Returns whether the queue is too long.
     pub fn is_congested(&self) -> bool {
         self.is_congested.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the consumer's gateways should wait while the queue is congested.
+    pub fn has_backlog(&self, consumer: &Consumer) -> bool {
+        self.queue.lock().session_ops.len_of(consumer) >= OWN_BACKLOG_MIN
     }
 
     /// Updates [`Self::is_congested`], which sockets read without a lock. Returns the length of the queue.
@@ -68,10 +78,12 @@ mod tests {
     use crate::connection::AgentEndpoint;
     use crate::testing::{TestNodes, run};
 
-    fn congest(batches: &Batcher) {
+    const CLIENT: [u8; 4] = [127, 0, 0, 1];
+
+    fn congest(batches: &Batcher, client: [u8; 4]) {
         for number in 0..BACKLOG_MAX {
             let uid = InstanceUid::from_u128(number as u128);
-            drop(batches.claim(uid, None, (Transport::WebSocket, None)));
+            drop(batches.claim(uid, Consumer::of(None, Some(client.into())), None, (Transport::WebSocket, None)));
         }
     }
 
@@ -94,9 +106,9 @@ mod tests {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);
             server.batches.set_paused(true);
-            congest(&server.batches);
+            congest(&server.batches, CLIENT);
             let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
-                client: [127, 0, 0, 1].into(),
+                client: CLIENT.into(),
                 connection: 1,
                 token: None,
             });
@@ -117,7 +129,7 @@ mod tests {
             assert!(!reply.malformed);
             // One wait admits sixteen messages.
             server.batches.set_paused(true);
-            congest(&server.batches);
+            congest(&server.batches, CLIENT);
             for agent in 3..=17 {
                 assert!(!socket.may_wait(), "agent {agent}");
                 socket.message(heartbeat(agent)).await;
@@ -126,10 +138,24 @@ mod tests {
         });
     }
 
+    #[test]
+    fn a_gateway_does_not_wait_for_the_backlog_of_another_consumer() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            let client = ClientInfo { client: CLIENT.into(), connection: 1, token: None };
+            let mut socket = AgentEndpoint::new(server.clone()).connect(client);
+            socket.message(heartbeat(1)).await;
+            server.batches.set_paused(true);
+            congest(&server.batches, [192, 0, 2, 1]);
+            assert!(server.batches.is_congested() && !socket.may_wait());
+        });
+    }
+
     #[tokio::test]
     async fn a_batch_wakes_one_gateway_for_each_operation_and_an_idle_log_wakes_all() {
         let batches = Batcher::default();
-        congest(&batches);
+        congest(&batches, CLIENT);
         let mut waiting = Vec::from_iter((0..3_000).map(|_| Box::pin(batches.wait_for_room())));
         let mut count_waiting = || {
             // Without `unconstrained`, the runtime would make most of them yield.

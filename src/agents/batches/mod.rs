@@ -2,17 +2,20 @@
 //! and the reports of agents.
 //!
 //! Only one numbered batch is in flight at a time, so a retry can never overwrite a newer report.
-//! The queue holds at most one update and a few session changes per agent.
+//! The queue holds at most one update and a few session changes per agent. Consumers take turns, so an operation waits
+//! only for earlier ones of its own token or network.
 
 mod backpressure;
 mod drive;
 mod op;
+mod session_ops;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use ampora_base::net::limits::Consumer;
 use ampora_base::telemetry::names;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX};
@@ -28,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::drive::drive;
 use self::op::{Completion, QueuedOp, RequestKey};
+use self::session_ops::SessionOps;
 use super::report_limiter::ReportLimiter;
 use super::reports::PendingReports;
 
@@ -68,13 +72,15 @@ struct OpQueue {
     epoch: Epoch,
     /// Whether `epoch` has ended and the next one has not begun.
     is_suspended: bool,
-    session_ops: VecDeque<QueuedOp>,
+    session_ops: SessionOps,
     /// Outstanding enrollments and renames, so that each is queued only once.
     requests: BTreeSet<RequestKey>,
     reports: PendingReports,
     /// Agents whose reports were dropped at the end of an epoch and must be requested again.
     needing_full_state: BTreeSet<InstanceUid>,
     limiter: ReportLimiter,
+    /// Alternates with each place in a batch.
+    is_turn_of_reports: bool,
 }
 
 /// A batch of operations and its epoch.
@@ -128,6 +134,7 @@ impl Batcher {
     pub fn claim(
         &self,
         uid: InstanceUid,
+        consumer: Consumer,
         expected_fence: Option<Fence>,
         (transport, first_report): (Transport, Option<Box<AgentUpdate>>),
     ) -> oneshot::Receiver<OpOutcome> {
@@ -135,7 +142,7 @@ impl Batcher {
         let op = SessionOp::Claim { uid, expect: expected_fence, transport, first: first_report };
         let mut queue = self.queue.lock();
         queue.reports.hold(uid);
-        queue.session_ops.push_back(QueuedOp { op, outcome_sender: Some(sender) });
+        queue.session_ops.push_back(QueuedOp { op, consumer, outcome_sender: Some(sender) });
         self.update_congestion(&queue);
         drop(queue);
         self.wake.notify_one();
@@ -162,15 +169,21 @@ impl Batcher {
     }
 
     /// Queues the agent's pending reports, followed by the release of its session.
-    pub fn release(&self, uid: InstanceUid, fence: Fence, reason: ReleaseReason, last_sequence: Option<u64>) {
+    pub fn release(
+        &self,
+        uid: InstanceUid,
+        consumer: &Consumer,
+        fence: Fence,
+        reason: ReleaseReason,
+        last_sequence: Option<u64>,
+    ) {
+        let unawaited = |op| QueuedOp { op, consumer: consumer.clone(), outcome_sender: None };
         let mut queue = self.queue.lock();
         while let Some(update) = queue.reports.take(uid) {
-            queue.session_ops.push_back(QueuedOp { op: report(uid, update), outcome_sender: None });
+            queue.session_ops.push_back(unawaited(report(uid, update)));
         }
         queue.reports.reset_throttling(uid);
-        queue
-            .session_ops
-            .push_back(QueuedOp { op: SessionOp::Release { uid, fence, reason, last_sequence }, outcome_sender: None });
+        queue.session_ops.push_back(unawaited(SessionOp::Release { uid, fence, reason, last_sequence }));
         drop(queue);
         self.wake.notify_one();
     }
@@ -183,24 +196,36 @@ impl Batcher {
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        self.push(QueuedOp { op: SessionOp::Enroll { uid, token, per_token_max }, outcome_sender: Some(sender) });
+        let consumer = Consumer::Token(token.clone());
+        self.push(QueuedOp {
+            op: SessionOp::Enroll { uid, token, per_token_max },
+            consumer,
+            outcome_sender: Some(sender),
+        });
         receiver
     }
 
     /// Queues a rename, which moves an agent's record to its newly assigned uid.
-    pub fn rename(&self, from: InstanceUid, to: InstanceUid) -> oneshot::Receiver<OpOutcome> {
+    pub fn rename(&self, from: InstanceUid, to: InstanceUid, consumer: Consumer) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        self.push(QueuedOp { op: SessionOp::Rename { from, to }, outcome_sender: Some(sender) });
+        self.push(QueuedOp { op: SessionOp::Rename { from, to }, consumer, outcome_sender: Some(sender) });
         receiver
     }
 
     /// Merges an update into the agent's pending report.
-    pub fn report(&self, uid: InstanceUid, update: AgentUpdate, consensus: &Consensus, now: BootTime) {
+    pub fn report(
+        &self,
+        uid: InstanceUid,
+        consumer: Consumer,
+        update: AgentUpdate,
+        consensus: &Consensus,
+        now: BootTime,
+    ) {
         let mut queue = self.queue.lock();
         // Taken under the lock, so that the view includes every batch marked as committed.
         let view = consensus.view();
         let record = view.fleet.agent_record(uid).map(|record| &**record);
-        queue.reports.add(uid, update, record, now);
+        queue.reports.add(uid, consumer, update, record, now);
         drop(queue);
         self.wake.notify_one();
     }
@@ -262,7 +287,7 @@ impl Batcher {
         }
     }
 
-    /// Takes the next batch: session operations in arrival order, then due reports.
+    /// Takes the next batch of session operations and due reports.
     ///
     /// If `may_burst` is set, reports may also use the reserve of the rate limit.
     fn next_batch(&self, now: BootTime, may_burst: bool) -> OpBatch {
@@ -277,8 +302,7 @@ impl Batcher {
         }
         let (mut rows, mut bytes) = (0, 0);
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
-            let next = queue.session_ops.pop_front();
-            let Some(queued) = next.or_else(|| queue.next_report(now, may_burst)) else {
+            let Some(queued) = queue.next_op(now, may_burst) else {
                 break;
             };
             rows += rows_of(&queued.op);
@@ -345,15 +369,27 @@ impl OpQueue {
         dropped
     }
 
-    /// Takes the next due report, if the rate limit allows it.
+    /// Takes a session operation or a report. They alternate, so that agents that keep reconnecting cannot hold back
+    /// the reports of other consumers.
+    fn next_op(&mut self, now: BootTime, may_burst: bool) -> Option<QueuedOp> {
+        self.is_turn_of_reports = !self.is_turn_of_reports;
+        let may_report = self.is_turn_of_reports || self.session_ops.is_empty();
+        may_report.then(|| self.next_report(now, may_burst)).flatten().or_else(|| self.session_ops.pop())
+    }
+
+    /// Takes a due report of the consumer whose turn it is, if the rate limit allows it. A report does not overtake the
+    /// session operations of its consumer or its agent.
     fn next_report(&mut self, now: BootTime, may_burst: bool) -> Option<QueuedOp> {
         if now != SHUTDOWN_TIME && !self.limiter.allows(now, may_burst) {
             return None;
         }
-        let (uid, update) = self.reports.take_next_due(now)?;
-        let op = report(uid, update);
+        let (consumer, uid) = self.reports.next_turn(now)?;
+        if self.session_ops.len_of(&consumer) > 0 || self.session_ops.has_agent(uid) {
+            return None;
+        }
+        let op = report(uid, self.reports.take_and_throttle(uid, now)?);
         self.limiter.charge(encoded_bytes(&op), now);
-        Some(QueuedOp { op, outcome_sender: None })
+        Some(QueuedOp { op, consumer, outcome_sender: None })
     }
 }
 

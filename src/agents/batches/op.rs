@@ -1,5 +1,6 @@
 //! A session operation, such as a claim or a report, that is queued until it can be proposed to the log.
 
+use ampora_base::net::limits::Consumer;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::SessionOp;
@@ -16,10 +17,24 @@ pub(super) enum RequestKey {
 #[derive(Debug)]
 pub(super) struct QueuedOp {
     pub(super) op: SessionOp,
+    /// The party that has caused the operation.
+    pub(super) consumer: Consumer,
     pub(super) outcome_sender: Option<oneshot::Sender<OpOutcome>>,
 }
 
 impl QueuedOp {
+    /// Returns the agents that the operation concerns.
+    pub(super) fn agents(&self) -> impl Iterator<Item = InstanceUid> {
+        let (uid, new_uid) = match self.op {
+            SessionOp::Claim { uid, .. }
+            | SessionOp::Release { uid, .. }
+            | SessionOp::Report { uid, .. }
+            | SessionOp::Enroll { uid, .. } => (uid, None),
+            SessionOp::Rename { from, to } => (from, Some(to)),
+        };
+        std::iter::once(uid).chain(new_uid)
+    }
+
     /// Returns the agent if this operation is a report.
     pub(super) fn reporting_agent(&self) -> Option<InstanceUid> {
         match self.op {

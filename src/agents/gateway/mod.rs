@@ -41,6 +41,8 @@ pub(crate) struct Gateway {
     admissions: Admissions,
     /// The valid tokens that the gateway has forwarded.
     tokens: BTreeSet<Arc<str>>,
+    /// The token that was found for the last message.
+    pub(crate) last_token: Option<Arc<str>>,
     ticks: Interval,
 }
 
@@ -48,7 +50,7 @@ impl Gateway {
     pub(crate) fn new(address: IpAddr) -> Box<Self> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Box::new(Self { address, admissions: Admissions::new(), tokens: BTreeSet::new(), ticks })
+        Box::new(Self { address, admissions: Admissions::new(), tokens: BTreeSet::new(), last_token: None, ticks })
     }
 
     /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] returns it.

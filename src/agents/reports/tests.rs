@@ -10,6 +10,17 @@ use super::*;
 
 const UID: InstanceUid = InstanceUid::from_u128(1);
 
+impl PendingReports {
+    fn take_next_due(&mut self, now: BootTime) -> Option<(InstanceUid, AgentUpdate)> {
+        let (_, uid) = self.next_turn(now)?;
+        Some((uid, self.take_and_throttle(uid, now)?))
+    }
+}
+
+fn consumer() -> Consumer {
+    Consumer::of(None, None)
+}
+
 fn record() -> AgentRecord {
     AgentRecord {
         uid: UID,
@@ -48,10 +59,10 @@ fn pending_update_is_dropped_if_the_record_already_has_it() {
     for (healthy, is_in_flight, is_kept) in [(true, false, false), (false, false, true), (true, true, true)] {
         let mut reports = PendingReports::default();
         if is_in_flight {
-            reports.add(UID, health_update(health(false, "")), None, BootTime::ZERO);
+            reports.add(UID, consumer(), health_update(health(false, "")), None, BootTime::ZERO);
             reports.take_next_due(BootTime::ZERO).unwrap();
         }
-        reports.add(UID, health_update(health(healthy, "")), None, BootTime::ZERO);
+        reports.add(UID, consumer(), health_update(health(healthy, "")), None, BootTime::ZERO);
         reports.drop_if_recorded(UID, Some(&record()));
         assert_eq!(reports.next_due().is_some(), is_kept);
     }
@@ -60,10 +71,10 @@ fn pending_update_is_dropped_if_the_record_already_has_it() {
 #[test]
 fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, health_update(health(false, "a")), Some(&record), BootTime::from_ms(1_000));
+    reports.add(UID, consumer(), health_update(health(false, "a")), Some(&record), BootTime::from_ms(1_000));
     assert!(reports.take_next_due(BootTime::from_ms(1_000)).is_some());
-    reports.add(UID, health_update(health(false, "b")), Some(&record), BootTime::from_ms(2_000));
-    reports.add(UID, health_update(health(false, "c")), Some(&record), BootTime::from_ms(3_000));
+    reports.add(UID, consumer(), health_update(health(false, "b")), Some(&record), BootTime::from_ms(2_000));
+    reports.add(UID, consumer(), health_update(health(false, "c")), Some(&record), BootTime::from_ms(3_000));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(6_000)));
     assert!(reports.take_next_due(BootTime::from_ms(5_999)).is_none());
     let (_, update) = reports.take_next_due(BootTime::from_ms(6_000)).unwrap();
@@ -74,16 +85,16 @@ fn first_change_is_immediate_and_the_next_waits_five_seconds() {
 #[test]
 fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applied), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
-    reports.add(UID, health_update(health(false, "")), Some(&record), BootTime::from_ms(1));
+    reports.add(UID, consumer(), health_update(health(false, "")), Some(&record), BootTime::from_ms(1));
     assert!(
         reports.take_next_due(BootTime::from_ms(1)).is_some(),
         "turning unhealthy should be due at once, even with an update in flight"
     );
-    reports.add(UID, health_update(health(true, "")), Some(&record), BootTime::from_ms(2));
+    reports.add(UID, consumer(), health_update(health(true, "")), Some(&record), BootTime::from_ms(2));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(1 + STATE_INTERVAL_MS)));
-    reports.add(UID, health_update(health(false, "")), Some(&record), BootTime::from_ms(3));
+    reports.add(UID, consumer(), health_update(health(false, "")), Some(&record), BootTime::from_ms(3));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(1 + STATE_INTERVAL_MS)));
 }
 
@@ -97,44 +108,44 @@ fn cleared_failure_is_proposed_again() {
     record.config.status = ConfigStatus::Failed;
     record.config.reported_hash = Some(vec![1; 32]);
     record.config.failed_hash = Some(ampora_raft::ids::ConfigHash([1; 32]));
-    reports.add(UID, failed(), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), failed(), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::MAX).is_none());
     record.config.failed_hash = None;
-    reports.add(UID, failed(), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), failed(), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
 }
 
 #[test]
 fn text_changes_are_proposed_once_a_minute() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, health_update(health(true, "a")), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), health_update(health(true, "a")), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
     reports.mark_committed(UID);
-    reports.add(UID, health_update(health(true, "pid 1")), Some(&record), BootTime::from_ms(1_000));
+    reports.add(UID, consumer(), health_update(health(true, "pid 1")), Some(&record), BootTime::from_ms(1_000));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(TEXT_INTERVAL_MS)));
 }
 
 #[test]
 fn configuration_status_never_waits() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, status_update(ConfigStatus::Applying), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applying), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
-    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record), BootTime::from_ms(1));
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applied), Some(&record), BootTime::from_ms(1));
     assert!(reports.take_next_due(BootTime::from_ms(1)).is_some());
 }
 
 #[test]
 fn unchanged_state_is_not_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, health_update(health(true, "")), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), health_update(health(true, "")), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::MAX).is_none());
 }
 
 #[test]
 fn change_reverted_while_pending_is_not_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, health_update(health(false, "")), Some(&record), BootTime::ZERO);
-    reports.add(UID, health_update(health(true, "")), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), health_update(health(false, "")), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), health_update(health(true, "")), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::MAX).is_none());
 }
 
@@ -144,17 +155,17 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
     let mut applied = record;
     applied.config.reported_hash = Some(vec![1]);
     applied.config.status = ConfigStatus::Applied;
-    reports.add(UID, status_update(ConfigStatus::Applying), Some(&applied), BootTime::ZERO);
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applying), Some(&applied), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
     // The second status reverts the first, which is still in flight.
-    reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), BootTime::from_ms(1));
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applied), Some(&applied), BootTime::from_ms(1));
     assert!(
         reports.take_next_due(BootTime::from_ms(1)).is_some(),
         "the reverting status should not be dropped as unchanged"
     );
     reports.mark_committed(UID);
     reports.mark_committed(UID);
-    reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), BootTime::from_ms(2));
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applied), Some(&applied), BootTime::from_ms(2));
     assert!(reports.take_next_due(BootTime::MAX).is_none());
 }
 
@@ -162,7 +173,7 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
 fn failure_is_not_hidden_by_the_next_status() {
     let (mut reports, record) = (PendingReports::default(), record());
     for reported in [ConfigStatus::Applying, ConfigStatus::Failed, ConfigStatus::Applied] {
-        reports.add(UID, status_update(reported), Some(&record), BootTime::ZERO);
+        reports.add(UID, consumer(), status_update(reported), Some(&record), BootTime::ZERO);
     }
     let statuses: Vec<_> = std::iter::from_fn(|| reports.take_next_due(BootTime::ZERO))
         .filter_map(|(_, update)| update.config)
@@ -180,12 +191,12 @@ fn component_list_is_kept_only_if_its_hash_is_unchanged() {
         ..AgentUpdate::default()
     };
     let list = Some(ampora_raft::ids::BodyHash([7; 32]));
-    reports.add(UID, components(1, list), Some(&record), BootTime::ZERO);
-    reports.add(UID, components(1, None), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), components(1, list), Some(&record), BootTime::ZERO);
+    reports.add(UID, consumer(), components(1, None), Some(&record), BootTime::ZERO);
     let (_, update) = reports.take_next_due(BootTime::ZERO).unwrap();
     assert_eq!(update.components, list);
-    reports.add(UID, components(1, list), Some(&record), BootTime::from_ms(9_000));
-    reports.add(UID, components(2, None), Some(&record), BootTime::from_ms(9_000));
+    reports.add(UID, consumer(), components(1, list), Some(&record), BootTime::from_ms(9_000));
+    reports.add(UID, consumer(), components(2, None), Some(&record), BootTime::from_ms(9_000));
     let (_, update) = reports.take_next_due(BootTime::from_ms(20_000)).unwrap();
     assert_eq!(update.components, None);
 }
@@ -198,7 +209,7 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
     let proposals_for = |updates: [&AgentUpdate; 2]| {
         let mut reports = PendingReports::default();
         for update in updates {
-            reports.add(UID, update.clone(), Some(&record()), BootTime::ZERO);
+            reports.add(UID, consumer(), update.clone(), Some(&record()), BootTime::ZERO);
         }
         Vec::from_iter(std::iter::from_fn(|| Some(reports.take_next_due(BootTime::ZERO)?.1)))
     };
@@ -218,8 +229,8 @@ fn a_recovery_is_urgent_only_after_an_offer() {
 #[test]
 fn an_overdue_update_keeps_its_due_time_when_the_agent_reports_again() {
     let mut reports = PendingReports::default();
-    reports.add(UID, status_update(ConfigStatus::Applying), Some(&record()), BootTime::from_ms(1_000));
-    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record()), BootTime::from_ms(9_000));
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applying), Some(&record()), BootTime::from_ms(1_000));
+    reports.add(UID, consumer(), status_update(ConfigStatus::Applied), Some(&record()), BootTime::from_ms(9_000));
     assert_eq!(reports.next_due(), Some(BootTime::from_ms(1_000)));
 }
 
