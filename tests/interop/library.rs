@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ampora_rest::agents;
 use ampora_test_kit::{Process, Signal, TIMEOUT, eventually, runs_desired};
+use uuid::Uuid;
 
 use super::clients::{Transport, build};
 use super::testbed::{POLL_TIMEOUT, Testbed};
@@ -106,6 +107,16 @@ impl Agent {
         let ca_variable = format!("SSL_CERT_FILE={}", authority.display());
         let process = Process::with_children(dir, "agent", &[&ca_variable, &program, &endpoint, name]);
         Self::from_process(process, dir, Library::Go023, transport)
+    }
+
+    /// Starts an agent with a stored instance UID and the value of its header `Authorization`.
+    pub(crate) fn enrolled(dir: &Path, endpoint: &str, library: Library, uid: Uuid, authorization: &str) -> Self {
+        let name = library.name();
+        let program = build(name).join(name).display().to_string();
+        let (uid, authorization) = (format!("INSTANCE_UID={uid}"), format!("AUTHORIZATION={authorization}"));
+        let process = Process::with_children(dir, "agent", &[&uid, &authorization, &program, endpoint, name]);
+        let transport = if endpoint.starts_with("ws") { Transport::WebSocket } else { Transport::Http };
+        Self::from_process(process, dir, library, transport)
     }
 
     fn from_process(process: Process, dir: &Path, library: Library, transport: Transport) -> Self {

@@ -1,16 +1,16 @@
-//! Runs the official programs with the texts that `ampora agents onboard` prints, and restarts them.
-//!
-//! A used-up token stands in for an expired one. Both refuse new agents, but only expiry would depend on the speed of
-//! the machine.
+//! Runs the official programs and client libraries with the texts that `ampora agents onboard` prints, and restarts
+//! them after the token has expired.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ampora_rest::agents::{AgentState, ConfigCondition};
-use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, LIST_ENROLLMENT_TOKENS, NewEnrollmentToken};
+use ampora_rest::enrollment_tokens::{
+    CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenState, LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
+};
 use ampora_rest::onboarding::Onboarding;
-use ampora_test_kit::Output;
+use ampora_test_kit::{Output, eventually};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -28,13 +28,37 @@ impl Instructions {
         Self(printed.steps.into_iter().map(|step| step.text).collect())
     }
 
-    /// Replaces the token with one that admits only this many agents.
-    fn limited_to(self, testbed: &Testbed, agents: u32) -> Self {
-        let limited =
-            NewEnrollmentToken { name: "limited".to_owned(), uses: Some(agents), ttl_seconds: None, labels: None };
-        let token = testbed.node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&limited)).token.unwrap();
-        let printed = self.step("Bearer ").split("Bearer ").nth(1).unwrap().split('"').next().unwrap();
-        Self(self.0.iter().map(|text| text.replace(printed, &token)).collect())
+    /// Replaces the token with a short-lived one, calls `start`, and returns the started clients once the token has
+    /// expired. Starts over with a longer life if fewer than `agents` have enrolled by then, as on a slow machine.
+    fn enroll_until_expiry<C>(&mut self, testbed: &Testbed, agents: u32, start: impl Fn(&Self) -> C) -> C {
+        for ttl_seconds in [3, 10, 25] {
+            let new_token = NewEnrollmentToken {
+                name: "short-lived".to_owned(),
+                ttl_seconds: Some(ttl_seconds),
+                ..NewEnrollmentToken::default()
+            };
+            let created = testbed.node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&new_token));
+            let printed = self.value_after("Bearer ").split('"').next().unwrap().to_owned();
+            for text in &mut self.0 {
+                *text = text.replace(&printed, created.token.as_ref().unwrap());
+            }
+            let clients = start(self);
+            let expired = eventually("the token has expired", || {
+                let mut tokens = testbed.node.read(&LIST_ENROLLMENT_TOKENS.call()).items.into_iter();
+                tokens.find(|token| token.id == created.id && token.state == EnrollmentTokenState::Expired)
+            });
+            if expired.used == agents {
+                return clients;
+            }
+            drop(clients);
+            testbed.node.call(&DELETE_ENROLLMENT_TOKEN.at([&created.id]));
+        }
+        panic!("the agents did not enroll");
+    }
+
+    /// Returns the rest of the first line that contains `label`.
+    fn value_after(&self, label: &str) -> &str {
+        self.step(label).lines().find_map(|line| Some(line.split_once(label)?.1.trim())).unwrap()
     }
 
     /// Returns the first step that contains `part`.
@@ -48,10 +72,10 @@ impl Instructions {
         ["/etc/", "/var/"].into_iter().fold(self.step(part).replace("sudo ", ""), below_host)
     }
 
-    /// Starts the supervisor of `host` in a new working directory with this name.
+    /// Starts the supervisor of `host` in the working directory with this name.
     fn start_supervisor(&self, host: &Path, working_directory: &str) -> Supervisor {
         let dir = host.join(working_directory);
-        fs::create_dir(&dir).unwrap();
+        fs::create_dir_all(&dir).unwrap();
         // A busy machine needs more time than the default.
         let collector = format!("{}\n  bootstrap_timeout: 30s", build("collector").join("otelcol-quiet").display());
         let settings = replace_all(&self.step_on(host, "capabilities:"), &[("/usr/bin/otelcol-contrib", &collector)]);
@@ -79,9 +103,9 @@ fn wait_for_all(testbed: &Testbed, count: usize, state: AgentState) -> Vec<Uuid>
 #[test]
 fn an_onboarded_supervisor_returns_after_a_restart_and_names_the_cause_of_a_crash() {
     let testbed = Testbed::new(&["opamp.auth=token"]);
-    let instructions = Instructions::print(&testbed, "supervisor").limited_to(&testbed, 1);
+    let mut instructions = Instructions::print(&testbed, "supervisor");
     let host = testbed.client_dir("host");
-    let supervisor = instructions.start_supervisor(&host, "first");
+    let supervisor = instructions.enroll_until_expiry(&testbed, 1, |texts| texts.start_supervisor(&host, "first"));
     let uids = wait_for_all(&testbed, 1, AgentState::Connected);
     supervisor.stop();
     wait_for_all(&testbed, 1, AgentState::Disconnected);
@@ -97,14 +121,15 @@ fn an_onboarded_supervisor_returns_after_a_restart_and_names_the_cause_of_a_cras
 #[test]
 fn collectors_that_share_one_text_have_their_own_uids_and_keep_them() {
     let testbed = Testbed::new(&["opamp.auth=token"]);
-    let instructions = Instructions::print(&testbed, "extension").limited_to(&testbed, 2);
+    let mut instructions = Instructions::print(&testbed, "extension");
     let hosts: [PathBuf; 2] = ["a", "b"].map(|name| testbed.client_dir(name));
-    let collectors = hosts.each_ref().map(|host| instructions.start_collector(host));
+    let start = |texts: &Instructions| hosts.each_ref().map(|host| texts.start_collector(host));
+    let collectors = instructions.enroll_until_expiry(&testbed, 2, start);
     let uids = wait_for_all(&testbed, 2, AgentState::Connected);
     collectors.into_iter().for_each(Collector::stop);
     wait_for_all(&testbed, 2, AgentState::Disconnected);
 
-    let _collectors = hosts.each_ref().map(|host| instructions.start_collector(host));
+    let _collectors = start(&instructions);
     assert_eq!(wait_for_all(&testbed, 2, AgentState::Connected), uids);
 }
 
@@ -132,4 +157,39 @@ fn pods_keep_their_uid_on_the_volume_and_have_a_token_that_does_not_expire() {
     fs::rename(volume, next_volume).unwrap();
     let _supervisor = instructions.start_supervisor(&next_pod, "first");
     assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
+}
+
+mod nightly {
+    use uuid::Uuid;
+
+    use super::Instructions;
+    use crate::interop::clients::build;
+    use crate::interop::library::{Agent, Library};
+    use crate::interop::testbed::{Testbed, pipeline};
+
+    /// The library for Python is missing, because it cannot keep its UID.
+    #[test]
+    fn agents_on_client_libraries_return_after_a_restart() {
+        let testbed = Testbed::new(&["opamp.auth=token"]);
+        let mut instructions = Instructions::print(&testbed, "client");
+        let clients = [(Library::Go025, "WebSocket", 1), (Library::Node, "or HTTP", 2), (Library::Java, "or HTTP", 3)];
+        let clients = clients.map(|(library, transport, number)| {
+            // A build must not use up the life of the token.
+            build(library.name());
+            let version_7_uid = Uuid::from_u128(0x7000_8000_0000_0000_0000 + number);
+            (library, transport, version_7_uid, testbed.client_dir(library.name()))
+        });
+        let start = |texts: &Instructions| {
+            clients.each_ref().map(|(library, transport, uid, dir)| {
+                Agent::enrolled(dir, texts.value_after(transport), *library, *uid, texts.value_after("Authorization:"))
+            })
+        };
+        drop(instructions.enroll_until_expiry(&testbed, 3, start));
+
+        // Polling agents still count as connected, so only a new configuration proves that they have returned.
+        testbed.deploy(&pipeline("restarted"));
+        for (agent, (.., uid, _)) in start(&instructions).iter().zip(&clients) {
+            agent.wait_applied(&testbed, &uid.to_string(), "restarted");
+        }
+    }
 }

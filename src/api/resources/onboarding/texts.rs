@@ -58,7 +58,8 @@ pub(super) fn about(kind: AgentKind) -> &'static str {
         }
         AgentKind::Kubernetes => "Each pod runs a supervisor with its collector, and keeps its identity on a volume.",
         AgentKind::Client => {
-            "Any OpAMP client library can connect. The agent must send a description and keep its instance UID."
+            "Any OpAMP client library can connect. The agent must send a description and keep its instance UID. \
+             A library that cannot keep it, such as that for Python, needs a token from `ampora enrollment create`."
         }
     }
 }

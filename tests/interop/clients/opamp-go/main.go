@@ -1,10 +1,12 @@
 // An agent on opamp-go, the same with every version of it: opamp-go ENDPOINT NAME. It keeps what it is told to run in
 // applied.yaml, refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
+// The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity.
 package main
 
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -97,7 +99,14 @@ func check(err error) {
 func main() {
 	endpoint, name := os.Args[1], os.Args[2]
 	uid := uuid.Must(uuid.NewV7())
+	if stored, ok := os.LookupEnv("INSTANCE_UID"); ok {
+		uid = uuid.MustParse(stored)
+	}
 	say("uid", uid)
+	header := http.Header{}
+	if authorization, ok := os.LookupEnv("AUTHORIZATION"); ok {
+		header.Set("Authorization", authorization)
+	}
 	a := &agent{config: &protobufs.AgentConfigMap{}}
 	if strings.HasPrefix(endpoint, "ws") {
 		a.client = client.NewWebSocket(logger{})
@@ -120,6 +129,7 @@ func main() {
 	check(a.client.SetCapabilities(&capabilities))
 	err := a.client.Start(context.Background(), types.StartSettings{
 		OpAMPServerURL: endpoint,
+		Header:         header,
 		InstanceUid:    types.InstanceUid(uid),
 		Callbacks: types.Callbacks{
 			OnConnect:          func(context.Context) { say("connected", "") },

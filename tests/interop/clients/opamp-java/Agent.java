@@ -2,6 +2,7 @@
 // to run in applied.yaml, refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
 // Over WebSocket the client speaks only when something changes: a file "touch" in its directory changes the description
 // once, and a restless agent changes it every three seconds.
+// The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity.
 
 import io.opentelemetry.opamp.client.OpampClient;
 import io.opentelemetry.opamp.client.internal.connectivity.http.OkHttpSender;
@@ -117,7 +118,13 @@ public final class Agent implements OpampClient.Callbacks {
   }
 
   private static RequestService service(String endpoint) {
-    OkHttpClient over = new OkHttpClient.Builder().pingInterval(PING).build();
+    OkHttpClient.Builder builder = new OkHttpClient.Builder().pingInterval(PING);
+    String authorization = System.getenv("AUTHORIZATION");
+    if (authorization != null) {
+      builder.addInterceptor(
+          chain -> chain.proceed(chain.request().newBuilder().header("Authorization", authorization).build()));
+    }
+    OkHttpClient over = builder.build();
     if (endpoint.startsWith("ws")) {
       return WebSocketRequestService.create(
           OkHttpWebSocket.create(endpoint, over), RetryPeriodicDelay.create(RETRY));
@@ -144,7 +151,8 @@ public final class Agent implements OpampClient.Callbacks {
     String endpoint = arguments[0];
     String name = arguments[1];
     boolean restless = arguments.length > 2;
-    UUID uid = UUID.randomUUID();
+    String stored = System.getenv("INSTANCE_UID");
+    UUID uid = stored == null ? UUID.randomUUID() : UUID.fromString(stored);
     say("uid", uid);
     byte[] bytes =
         java.nio.ByteBuffer.allocate(16)

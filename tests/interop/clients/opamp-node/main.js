@@ -1,5 +1,6 @@
 // An agent on @elastic/opamp-client-node: main.js ENDPOINT NAME. It keeps what it is told to run in applied.yaml,
 // refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
+// The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity.
 'use strict';
 
 const {writeFileSync} = require('node:fs');
@@ -8,6 +9,7 @@ const opamp = require('@elastic/opamp-client-node');
 
 const HEARTBEAT_SECONDS = 1;
 const [endpoint, name] = process.argv.slice(2);
+const {AUTHORIZATION, INSTANCE_UID} = process.env;
 const say = (what, of) => console.log(what, of ?? '');
 const text = (bytes) => Buffer.from(bytes).toString('hex');
 
@@ -33,6 +35,8 @@ function apply({remoteConfig}) {
 const {AgentCapabilities_AcceptsRemoteConfig, AgentCapabilities_ReportsRemoteConfig} = opamp.AgentCapabilities;
 const client = opamp.createOpAMPClient({
     endpoint,
+    headers: AUTHORIZATION ? {Authorization: AUTHORIZATION} : {},
+    instanceUid: INSTANCE_UID,
     capabilities: AgentCapabilities_AcceptsRemoteConfig | AgentCapabilities_ReportsRemoteConfig,
     heartbeatIntervalSeconds: HEARTBEAT_SECONDS,
     onMessage: apply,
