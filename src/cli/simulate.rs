@@ -26,6 +26,9 @@ pub struct SimulateAgents {
     /// CA certificates for a wss:// address, PEM [default: those of the system]
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<std::path::PathBuf>,
+    /// Enrollment token of the agents, for nodes with `opamp.auth: token`
+    #[arg(long, value_name = "TOKEN")]
+    pub enrollment_token: Option<String>,
     /// Number of agents
     #[arg(long, default_value_t = 100)]
     pub count: usize,
@@ -68,17 +71,19 @@ fn parse_label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Runs simulated agents for the requested time, or until Ctrl-C. Fails if none could connect.
+/// Runs simulated agents for the requested time, or until Ctrl-C. Fails if none was admitted.
 pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let duration = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
     let trust = ca_file.map_or(ServerTrust::System, ServerTrust::Authorities);
+    let token = args.enrollment_token.clone();
     let plan = build_plan(args);
     plan.check().map_err(CliError::Plan)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Runtime)?;
     let summary = runtime.block_on(async {
         let progress = progress_callback(&plan);
-        let mut fleet = SimulatedFleet::start_with_trust(plan, &trust).await.map_err(CliError::Simulate)?;
+        let mut fleet =
+            SimulatedFleet::start_secured(plan, &trust, token.as_deref()).await.map_err(CliError::Simulate)?;
         let signal_result = tokio::select! {
             () = fleet.run(Some(duration.unwrap_or(Duration::MAX)), &progress) => Ok(()),
             result = tokio::signal::ctrl_c() => result,
@@ -89,14 +94,25 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let text =
         serde_json::to_string_pretty(&summary).map_err(|error| CliError::Output(std::io::Error::other(error)))?;
     print(&format!("{text}\n"))?;
-    let reason = match summary {
-        SimulationSummary { connects: 0, connects_refused: 1.., .. } => {
-            "the node refused every agent; simulated agents have no token, and need `opamp.auth: open`"
-        }
-        SimulationSummary { connects: 0, connects_failed: 1.., .. } => "no agent reached a node; check --opamp-url",
-        _ => return Ok(()),
+    failure(&summary, token.is_some()).map_or(Ok(()), |reason| Err(CliError::Failed(reason)))
+}
+
+/// Returns the reason if no agent was admitted.
+fn failure(summary: &SimulationSummary, has_token: bool) -> Option<String> {
+    if summary.connects > 0 {
+        let reason = "the node answered every message with an error; its log says why";
+        return (summary.replies > 0 && summary.replies_refusing == summary.replies).then(|| reason.to_owned());
+    }
+    let Some(status) = summary.last_refusal_status else {
+        return (summary.connects_failed > 0).then(|| "no agent reached a node; check --opamp-url".to_owned());
     };
-    Err(CliError::Failed(reason.to_owned()))
+    let cause = match status {
+        401 | 429 if has_token => "the enrollment token is not valid",
+        401 | 429 => "pass a token from `ampora enrollment create` with --enrollment-token",
+        503 => "the node is overloaded or unavailable",
+        _ => "check --opamp-url",
+    };
+    Some(format!("every agent was refused, the last one with status {status}; {cause}"))
 }
 
 fn build_plan(args: SimulateAgents) -> SimulationPlan {
@@ -130,4 +146,29 @@ fn progress_callback(plan: &SimulationPlan) -> ProgressCallback {
             summary.messages_sent, summary.replies, summary.offers_applied, summary.connections_lost
         ));
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_names_its_cause() {
+        let nothing = SimulationSummary::default;
+        let refused = |status| SimulationSummary { last_refusal_status: Some(status), ..nothing() };
+        let answered =
+            |replies_refusing| SimulationSummary { connects: 1, replies: 2, replies_refusing, ..refused(503) };
+        for (summary, has_token, cause) in [
+            (refused(401), false, "--enrollment-token"),
+            (refused(429), true, "token is not valid"),
+            (refused(503), false, "overloaded"),
+            (refused(404), false, "404; check --opamp-url"),
+            (SimulationSummary { connects_failed: 1, ..nothing() }, false, "no agent reached"),
+            (answered(2), true, "with an error"),
+        ] {
+            let reason = failure(&summary, has_token).unwrap();
+            assert!(reason.contains(cause), "{reason}");
+        }
+        assert_eq!(failure(&answered(1), false), None);
+    }
 }

@@ -47,18 +47,18 @@ impl SimulatedFleet {
     /// # Errors
     /// Fails if a host cannot be resolved.
     pub async fn start(plan: SimulationPlan) -> io::Result<Self> {
-        Self::start_with_trust(plan, &ServerTrust::System).await
+        Self::start_secured(plan, &ServerTrust::System, None).await
     }
 
-    /// Like [`Self::start`], but verifies servers with the given certificate authorities.
+    /// Like [`Self::start`], but verifies servers with these certificate authorities, and sends an enrollment token.
     ///
     /// # Errors
-    /// Fails if a host cannot be resolved or the authorities cannot be read.
-    pub async fn start_with_trust(plan: SimulationPlan, trust: &ServerTrust) -> io::Result<Self> {
+    /// Fails if a host cannot be resolved, the authorities cannot be read, or the token does not fit into a header.
+    pub async fn start_secured(plan: SimulationPlan, trust: &ServerTrust, token: Option<&str>) -> io::Result<Self> {
         let plan = Arc::new(plan);
         let mut endpoints = Vec::new();
         for url in &plan.urls {
-            endpoints.push(ServerEndpoint::of(url, resolve_address(url).await?, trust)?);
+            endpoints.push(ServerEndpoint::of(url, resolve_address(url).await?, trust, token)?);
         }
         let endpoints: Arc<[ServerEndpoint]> = endpoints.into();
         let distribution = (plan.profile == Profile::Supervisor).then(Distribution::new);

@@ -15,7 +15,8 @@ use ampora_proto::wire;
 use ampora_time::{Clock, WallTime};
 use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt};
-use http::header::RETRY_AFTER;
+use http::header::{AUTHORIZATION, RETRY_AFTER};
+use http::{HeaderValue, StatusCode};
 use prost::Message as _;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpSocket, TcpStream};
@@ -59,11 +60,12 @@ pub(super) struct ServerEndpoint {
     url: Url,
     address: SocketAddr,
     tls: Option<(TlsConnector, ServerName<'static>)>,
+    authorization: Option<HeaderValue>,
 }
 
 impl ServerEndpoint {
     /// Creates the endpoint for a URL and its resolved address.
-    pub(super) fn of(url: &Url, address: SocketAddr, trust: &ServerTrust) -> io::Result<Self> {
+    pub(super) fn of(url: &Url, address: SocketAddr, trust: &ServerTrust, token: Option<&str>) -> io::Result<Self> {
         let tls_settings = || -> io::Result<_> {
             let mut settings = trust::client_settings(trust, None).map_err(io::Error::other)?;
             settings.alpn_protocols.clear();
@@ -71,14 +73,18 @@ impl ServerEndpoint {
             let name = ServerName::try_from(host).map_err(io::Error::other)?;
             Ok((TlsConnector::from(Arc::new(settings)), name))
         };
-        Ok(Self { url: url.clone(), address, tls: (url.scheme() == "wss").then(tls_settings).transpose()? })
+        let tls = (url.scheme() == "wss").then(tls_settings).transpose()?;
+        let authorization = token.map(|token| HeaderValue::try_from(format!("Bearer {token}")));
+        let authorization =
+            authorization.transpose().map_err(|_| io::Error::other("the enrollment token is malformed"))?;
+        Ok(Self { url: url.clone(), address, tls, authorization })
     }
 }
 
 /// The reason why a connection attempt failed.
 enum ConnectFailure {
-    /// The server refused the connection. The agent retries after this delay.
-    Refused(Duration),
+    /// The server refused the connection with this status. The agent retries after the delay.
+    Refused(StatusCode, Duration),
     /// Any other error.
     Failed,
 }
@@ -111,8 +117,8 @@ pub(super) async fn keep_connected(
                 increment(&stats.connections_lost);
                 Duration::ZERO
             }
-            Err(ConnectFailure::Refused(wait)) => {
-                increment(&stats.refused_connects);
+            Err(ConnectFailure::Refused(status, wait)) => {
+                stats.record_refusal(status);
                 endpoint_index += 1;
                 wait
             }
@@ -154,14 +160,15 @@ async fn connect(
         })
     };
     let stream = open.await.map_err(|_| ConnectFailure::Failed)?;
-    let request = endpoint.url.as_str().into_client_request().map_err(|_| ConnectFailure::Failed)?;
+    let mut request = endpoint.url.as_str().into_client_request().map_err(|_| ConnectFailure::Failed)?;
+    request.headers_mut().extend(endpoint.authorization.clone().map(|value| (AUTHORIZATION, value)));
     let config = WebSocketConfig::default().read_buffer_size(BUFFER_BYTES).write_buffer_size(BUFFER_BYTES);
     match tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await {
         Ok((stream, _)) => Ok(stream),
         Err(Error::Http(response)) => {
             let seconds = response.headers().get(RETRY_AFTER);
             let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok());
-            Err(ConnectFailure::Refused(Duration::from_secs(seconds.unwrap_or(30))))
+            Err(ConnectFailure::Refused(response.status(), Duration::from_secs(seconds.unwrap_or(30))))
         }
         Err(_) => Err(ConnectFailure::Failed),
     }

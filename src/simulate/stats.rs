@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hdrhistogram::Histogram;
+use http::StatusCode;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -16,7 +17,8 @@ pub(super) struct RunStats {
     pub(super) connected: AtomicU64,
     pub(super) connects: AtomicU64,
     /// Connection attempts that the server refused.
-    pub(super) refused_connects: AtomicU64,
+    refused_connects: AtomicU64,
+    last_refusal: Mutex<Option<StatusCode>>,
     pub(super) failed_connects: AtomicU64,
     pub(super) connections_lost: AtomicU64,
     pub(super) sent: AtomicU64,
@@ -48,6 +50,7 @@ impl RunStats {
             connected: zero(),
             connects: zero(),
             refused_connects: zero(),
+            last_refusal: Mutex::new(None),
             failed_connects: zero(),
             connections_lost: zero(),
             sent: zero(),
@@ -62,6 +65,12 @@ impl RunStats {
             last_offer_us: zero(),
             latency: Mutex::new(Histogram::new_with_max(LATENCY_MAX_US, 3).ok()),
         }
+    }
+
+    /// Records that the server refused a connection.
+    pub(super) fn record_refusal(&self, status: StatusCode) {
+        *self.last_refusal.lock() = Some(status);
+        increment(&self.refused_connects);
     }
 
     /// Records a reply and its latency.
@@ -86,6 +95,7 @@ impl RunStats {
             connected_after_ms,
             connects: read(&self.connects),
             connects_refused: read(&self.refused_connects),
+            last_refusal_status: self.last_refusal.lock().map(u16::from),
             connects_failed: read(&self.failed_connects),
             connections_lost: read(&self.connections_lost),
             messages_sent: read(&self.sent),
@@ -106,7 +116,7 @@ impl RunStats {
 }
 
 /// The statistics of a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SimulationSummary {
     /// The total number of agents.
     pub agents: usize,
@@ -118,6 +128,8 @@ pub struct SimulationSummary {
     pub connects: u64,
     /// Connection attempts refused with an HTTP status, such as 503 or 429.
     pub connects_refused: u64,
+    /// The HTTP status of the last refused attempt.
+    pub last_refusal_status: Option<u16>,
     /// Connection attempts that failed otherwise.
     pub connects_failed: u64,
     /// Connections that closed unexpectedly.

@@ -12,6 +12,7 @@ mod hashes;
 mod housekeeping;
 mod node_discovery;
 mod resources;
+mod simulate;
 
 use std::io::Write;
 use std::process::{Command, Stdio};
