@@ -74,7 +74,10 @@ impl SupervisedCollector {
     }
 
     fn draft(&self) -> Adoption {
-        self.testbed.node.call(&SHOW_ADOPTION.at([&self.uid]))
+        let mut draft = self.testbed.node.call(&SHOW_ADOPTION.at([&self.uid]));
+        // The supervisor confirms an offer only after its timeout, which these tests do not wait for.
+        draft.warnings.retain(|warning| !warning.contains("has not confirmed its last offer"));
+        draft
     }
 
     /// Runs the files together with `supervisor_files`, adopts them, checks the draft, and returns it.

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use ampora_base::tasks::heavy;
 use ampora_collector::adopt::adopt;
 use ampora_collector::check::SourceFile;
+use ampora_proto::capabilities::agent::REPORTS_EFFECTIVE_CONFIG;
 use ampora_proto::config::{BODY_BYTES_MAX, FILES_MAX};
-use ampora_raft::records::{AgentRecord, Role};
-use ampora_rest::agents::{AdoptedFile, Adoption};
+use ampora_raft::records::{AgentRecord, ConfigStatus, Role};
+use ampora_rest::agents::{AdoptedFile, Adoption, AgentState};
 use ampora_view::redact::{self, Certainty};
 use axum::Json;
 use axum::extract::State;
 
+use super::response::AgentPresenter;
 use super::{RawBody, body_ref, body_unavailable, find_agent, not_reported, raw_read_note};
 use crate::Api;
 use crate::http::backend::ReportedFile;
@@ -25,7 +27,9 @@ pub(super) async fn adoption(
     PathParams(uid): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Json<Adoption>, Problem> {
-    let record = find_agent(&api.backend.view(), &uid)?;
+    let view = api.backend.view();
+    let record = find_agent(&view, &uid)?;
+    let staleness = staleness(&record, AgentPresenter::new(&api, &view).state(&record));
     let no_config_error = || not_reported("an effective configuration");
     let hash = record.effective.ok_or_else(no_config_error)?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await;
@@ -42,11 +46,31 @@ pub(super) async fn adoption(
     let threshold = if reader.caller.role >= Role::Admin { Certainty::Likely } else { Certainty::Possible };
     let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
     let drafted = heavy(move || draft(&record, &files, threshold)).await;
-    let (adoption, shows_hidden_values) = drafted.map_err(|error| read_error(&error))?;
+    let (mut adoption, shows_hidden_values) = drafted.map_err(|error| read_error(&error))?;
+    if let Some(reason) = staleness {
+        adoption.warnings.insert(0, format!("the agent's report may be out of date, because {reason}"));
+    }
     if shows_hidden_values {
         reader.audit(&api, note).await?;
     }
     Ok(Json(adoption))
+}
+
+/// Returns the reason why the agent may run something other than the effective configuration that it reported last.
+fn staleness(record: &AgentRecord, state: AgentState) -> Option<&'static str> {
+    let config = &record.config;
+    let is_offer_unanswered = config
+        .sent_hash
+        .is_some_and(|sent| config.reported_hash.as_deref() != Some(&sent.0) && config.failed_hash != Some(sent));
+    [
+        (state != AgentState::Connected, "the agent is disconnected or silent"),
+        (record.capabilities & REPORTS_EFFECTIVE_CONFIG == 0, "the agent no longer reports its configuration"),
+        (config.status == ConfigStatus::Failed, "the agent has failed to apply another configuration"),
+        (config.status == ConfigStatus::Applying || is_offer_unanswered, "the agent has not confirmed its last offer"),
+        (record.health.as_ref().is_some_and(|health| !health.healthy), "the agent is unhealthy or still starting"),
+    ]
+    .into_iter()
+    .find_map(|(applies, reason)| applies.then_some(reason))
 }
 
 /// Returns the draft, and whether it may show values that redaction hides.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_proto::capabilities::agent::REPORTS_EFFECTIVE_CONFIG;
 use ampora_raft::records::{self, AgentUpdate};
 use ampora_time::WallTime;
 use axum::http::Method;
@@ -96,4 +97,28 @@ async fn only_an_admin_adopts_doubtful_values_and_the_read_is_audited() {
         let audit = read("admin", "/audit?action=agent.read_raw").await.ok(200);
         assert_eq!(audit["items"].as_array().unwrap().len(), audit_records, "{role}: {text}");
     }
+}
+
+#[tokio::test]
+async fn adoption_warns_if_the_report_may_be_out_of_date() {
+    let app = TestApp::new();
+    let uid = app.add_agent(1, &[]);
+    let expect = async |reason: Option<&str>| {
+        let warnings = app.get(&format!("/agents/{uid}/adoption")).await.ok(200)["warnings"].to_string();
+        let is_expected = reason.map_or(!warnings.contains("out of date"), |reason| warnings.contains(reason));
+        assert!(is_expected, "{reason:?}: {warnings}");
+    };
+    let effective = Some(app.store_files(&[("", "a: 1")]));
+    app.report(uid, AgentUpdate { effective, capabilities: Some(REPORTS_EFFECTIVE_CONFIG), ..AgentUpdate::default() });
+    expect(None).await;
+    app.report_health(uid, "exited");
+    expect(Some("unhealthy")).await;
+    app.report_config(uid, "01", records::ConfigStatus::Applying, "");
+    expect(Some("has not confirmed")).await;
+    app.report_config(uid, "01", records::ConfigStatus::Failed, "no");
+    expect(Some("has failed")).await;
+    app.report(uid, AgentUpdate { capabilities: Some(1), ..AgentUpdate::default() });
+    expect(Some("no longer reports")).await;
+    app.release(uid, records::ReleaseReason::Goodbye);
+    expect(Some("disconnected")).await;
 }
