@@ -155,7 +155,8 @@ fn print_report(report: &Reply<CheckedConfiguration>, files: &[InputFile], outpu
 }
 
 fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
-    let files: Vec<_> = files.iter().map(InputFile::masked).collect();
+    let is_quoted = |file: &&InputFile| report.findings.iter().any(|finding| finding.file == file.name);
+    let files: Vec<_> = files.iter().filter(is_quoted).map(InputFile::masked).collect();
     let mut text: String = report.findings.iter().map(|finding| finding_text(finding, &files)).collect();
     for missing in &report.missing_components {
         text.push_str(&format!(
