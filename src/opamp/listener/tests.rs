@@ -31,7 +31,7 @@ impl AgentHandler for HoldingHandler {
     type Connection = NoSocket;
 
     fn authenticate(&self, _: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
-        Ok(Some(headers[AUTHORIZATION].to_str().unwrap().into()))
+        Ok(headers[AUTHORIZATION].to_str().ok().map(Arc::from))
     }
 
     fn is_suspect(&self, _: IpAddr) -> bool {
@@ -44,7 +44,7 @@ impl AgentHandler for HoldingHandler {
 
     async fn poll(&self, client: ClientInfo, bytes: Bytes) -> Result<MessageReply, RetryAfter> {
         if client.token.as_deref() == Some(GREEDY) {
-            self.is_released.clone().wait_for(|is_released| *is_released).await.unwrap();
+            self.is_released.clone().wait_for(|is_released| *is_released).await.map_err(|_| RetryAfter(1))?;
         }
         Ok(MessageReply { bytes, malformed: false })
     }
