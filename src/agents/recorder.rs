@@ -282,7 +282,7 @@ fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
         }),
         EventKind::Description => Some(hash_description(&record.description, record.capabilities)),
         EventKind::ConfigStatus => Some(hash_status(&ConfigReport {
-            hash: record.config.reported_hash.clone().unwrap_or_default(),
+            hash: record.config.reported_hash.as_deref().unwrap_or_default().to_vec(),
             status: record.config.status,
             error: record.config.error.clone(),
         })),
