@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 use crate::changes::{ChangeQuery, Effect};
 use crate::checks::Finding;
 use crate::configurations::NewVersion;
+use crate::data_gate::ExpectedDrop;
 use crate::groups::PutGroup;
 
 endpoints! {
@@ -37,6 +38,9 @@ pub struct ApplyRequest {
     /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.
     #[schema(value_type = Option<Vec<String>>)]
     pub planned: Option<BTreeSet<String>>,
+    /// The data that the change is meant to drop, so that the data gate does not count it as lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_drop: Option<ExpectedDrop>,
     /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<String>,

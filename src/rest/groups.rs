@@ -9,6 +9,8 @@ use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
 use crate::changes::{ChangeQuery, Effect, WouldChange};
+use crate::data_gate::ExpectedDrop;
+use crate::flow::Telemetry;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::GroupPlan;
 
@@ -102,6 +104,13 @@ pub struct PutGroup {
     #[schema(value_type = Option<GroupPlan>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<Option<GroupPlan>>,
+    /// Whether the members send their own metrics. New groups default to `off`. A change restarts the collectors, and is
+    /// rolled out like a new version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub telemetry: Option<Telemetry>,
+    /// Replaces the hosts by which other collectors reach this group, each as `HOST` or `HOST:PORT`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<Vec<Arc<str>>>,
     /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
     /// out like a new version.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -114,6 +123,9 @@ pub struct PutGroup {
     /// with 409 `components_missing`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_missing: bool,
+    /// The data that the change is meant to drop, so that the data gate does not count it as lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_drop: Option<ExpectedDrop>,
     /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<String>,
@@ -154,6 +166,8 @@ pub struct GroupList {
 /// A group with its member counts.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Group {
+    /// The hosts by which other collectors reach this group.
+    pub addresses: Vec<Arc<str>>,
     /// Connected members that do not run the target version.
     pub affected: usize,
     /// The last applied log index. Omitted from list items.
@@ -211,6 +225,8 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub taken_by: Option<Vec<GroupAgents>>,
+    /// Whether the members are asked for their own metrics.
+    pub telemetry: Telemetry,
     /// The values for `${ampora:NAME}`. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]
     pub variables: BTreeMap<Arc<str>, Arc<str>>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::data_gate::ExpectedDrop;
 use crate::groups::Assignment;
 
 /// The standing plan of a group. Every change of what the group runs follows it.
@@ -43,6 +44,9 @@ pub struct NewRollout {
     pub window: Option<RolloutWindow>,
     /// The id of the group's open rollout, which the new rollout replaces.
     pub replaces: Option<String>,
+    /// The data that the change is meant to drop, so that the data gate does not count it as lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_drop: Option<ExpectedDrop>,
     /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<String>,
@@ -69,6 +73,7 @@ impl NewRollout {
             start_at: None,
             window: None,
             replaces: None,
+            expected_drop: None,
             now: None,
             allow_missing: false,
             region: None,
@@ -122,6 +127,8 @@ pub struct RolloutGates {
     pub failed_percent: u32,
     /// In a stage with fewer agents than this, a single affected agent stops the rollout.
     pub min_agents: u32,
+    /// If the data gate has no evidence, the stage waits for an operator instead of passing.
+    pub require_data: bool,
     /// The limit for agents that become unhealthy after they receive the version and do not recover.
     #[schema(maximum = 100)]
     pub unhealthy_percent: u32,
@@ -129,7 +136,7 @@ pub struct RolloutGates {
 
 impl Default for RolloutGates {
     fn default() -> Self {
-        Self { disconnected_percent: 20, failed_percent: 5, min_agents: 3, unhealthy_percent: 5 }
+        Self { disconnected_percent: 20, failed_percent: 5, min_agents: 3, require_data: false, unhealthy_percent: 5 }
     }
 }
 

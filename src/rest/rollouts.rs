@@ -8,6 +8,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use uuid::Uuid;
 
 use crate::changes::{ChangeQuery, Effect, WouldChange};
+use crate::data_gate::{ExpectedDrop, RolloutData};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
@@ -129,6 +130,10 @@ pub struct Rollout {
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
     pub counts: RolloutCounts,
+    /// The verdict of the data gate. Null in a group without telemetry, and before the first offer.
+    pub data: Option<RolloutData>,
+    /// The data that the change is meant to drop.
+    pub expected_drop: Option<ExpectedDrop>,
     /// The effect of the change. Present only in the answer to a change.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -185,6 +190,7 @@ named_enum! {
         Failed = "failed",
         Unhealthy = "unhealthy",
         Disconnected = "disconnected",
+        Data = "data",
     }
 }
 

@@ -37,6 +37,7 @@ named_enum! {
         Diverged = "diverged",
         Held = "held",
         Stranded = "stranded",
+        DataLoss = "data_loss",
     }
 }
 

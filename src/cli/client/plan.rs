@@ -61,7 +61,7 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
 /// Returns the lines of a group's detail view that describe its standing plan.
 pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
     let stages: Vec<_> = (1..).zip(&plan.stages).map(|(position, stage)| stage_text(position, stage)).collect();
-    let RolloutGates { disconnected_percent, failed_percent, min_agents, unhealthy_percent } =
+    let RolloutGates { disconnected_percent, failed_percent, min_agents, unhealthy_percent, .. } =
         plan.gates.unwrap_or_default();
     let gates = format!(
         "failed {failed_percent}%, unhealthy {unhealthy_percent}%, disconnected {disconnected_percent}%, \

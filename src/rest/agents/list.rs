@@ -8,14 +8,15 @@ use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
 use super::{Agent, AgentState, ConfigCondition, DesiredVersion, PastAgentList};
+use crate::flow::FlowState;
 use crate::regions::MissingRegion;
 
 /// The query of `GET /agents`. An agent is listed if it meets all conditions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AgentListQuery {
-    /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `failed_in`,
-    /// `error` and `text`.
+    /// A selector that can also use the keys `state`, `config`, `flow`, `group`, `configuration`, `rollout`,
+    /// `failed_in`, `error` and `text`.
     #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
     pub filter: Option<String>,
     /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a
@@ -115,6 +116,7 @@ pub struct AgentRow {
     pub state: AgentState,
     pub health: Option<RowHealth>,
     pub config: RowConfig,
+    pub flow: FlowState,
     pub group: Option<Arc<str>>,
     /// The labels requested with the `labels` parameter. A server label overrides a reported label with the same key.
     pub labels: BTreeMap<String, String>,

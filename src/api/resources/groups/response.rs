@@ -20,6 +20,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
     let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
     let body = rest::Group {
+        addresses: Vec::new(),
+        telemetry: ampora_rest::flow::Telemetry::Off,
         affected: counts.affected,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),

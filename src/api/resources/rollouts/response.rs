@@ -29,6 +29,8 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> Rollout
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
     Rollout {
         applied_index: None,
+        data: None,
+        expected_drop: None,
         counts: rest::RolloutCounts {
             agents: counts.agents,
             confirmed: counts.confirmed,
@@ -83,6 +85,7 @@ fn gates_body(Gates { percent, min_agents }: Gates) -> RolloutGates {
         disconnected_percent: percent.disconnected,
         failed_percent: percent.failed,
         min_agents,
+        require_data: false,
         unhealthy_percent: percent.unhealthy,
     }
 }

@@ -106,6 +106,8 @@ fn version(name: &str, version: u32) -> GroupVersion {
 
 fn group() -> Group {
     Group {
+        addresses: Vec::new(),
+        telemetry: ampora_rest::flow::Telemetry::Off,
         affected: 2,
         applied_index: None,
         changed_at: A_MINUTE_AGO.to_owned(),

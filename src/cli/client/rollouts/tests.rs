@@ -14,6 +14,8 @@ fn rollout() -> Rollout {
     let examples = [1, 2].map(Uuid::from_u128).into();
     Rollout {
         applied_index: None,
+        data: None,
+        expected_drop: None,
         counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
         effect: None,
         ended_at: None,

@@ -1,0 +1,79 @@
+//! The data gate of a rollout, which compares the data of the agents on the new version with that of the others.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::flow::{Signal, SignalRates};
+
+/// The percentage of each signal that one change is meant to filter, sample or remove.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExpectedDrop {
+    #[schema(maximum = 100)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traces: Option<u32>,
+    #[schema(maximum = 100)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<u32>,
+    #[schema(maximum = 100)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logs: Option<u32>,
+}
+
+named_enum! {
+    /// The result of comparing the data of the new version with that of the old one.
+    DataVerdict {
+        /// More reports are needed.
+        Pending = "pending",
+        /// The new version seems to lose data, and the next report decides.
+        Suspect = "suspect",
+        /// The new version delivers.
+        Ok = "ok",
+        /// The new version loses data, and the old one does not.
+        Losing = "losing",
+        /// Both versions lose data, so neither is blamed.
+        Backend = "backend",
+        /// The agents receive too little data for a verdict.
+        TooLittleTraffic = "too_little_traffic",
+        /// The agents do not report their metrics.
+        NoTelemetry = "no_telemetry",
+    }
+}
+
+/// The verdict of the data gate, with its evidence.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutData {
+    pub verdict: DataVerdict,
+    /// The verdict in words. For a loss, it names the signal and the place.
+    pub text: String,
+    /// The time of the evidence.
+    pub at: String,
+    /// The signal that is lost.
+    pub signal: Option<Signal>,
+    /// The destination or the component at which it is lost.
+    pub place: Option<Arc<str>>,
+    /// The agents on the new version.
+    pub new: DataSide,
+    /// The agents that still run the old version.
+    pub old: DataSide,
+}
+
+/// The agents on one version that the gate has looked at. In a large group, they are a sample.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct DataSide {
+    pub agents: u32,
+    /// Those of `agents` that receive enough data to give evidence.
+    pub active: u32,
+    /// Those of `active` that lose data.
+    pub losing: u32,
+    /// The sums of their current rates.
+    pub signals: SignalRates,
+    /// The sums of their rates before the change, if they are known.
+    pub before: Option<SignalRates>,
+    /// Up to three of the agents that lose data.
+    #[schema(value_type = Vec<String>)]
+    pub examples: Vec<Uuid>,
+}
