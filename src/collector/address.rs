@@ -1,5 +1,25 @@
 //! Reads the network addresses in the settings of components.
 
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
+/// A reference, such as `${env:HOST}`.
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{([^}]*)\}").expect("the pattern is valid"));
+/// The content of a reference to a variable of the environment or of a group.
+static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(?<name>(?:env:|ampora:)?[A-Za-z0-9_.-]+)(?::-(?<default>.*))?$").expect("the pattern is valid")
+});
+/// An address, a URL or a target of gRPC, in which each reference is masked with `$`.
+static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?x) ^ (?: (?: dns | passthrough ) :// [^/]* / | (?<scheme> [A-Za-z0-9+.$-]+ ) :// )?
+        (?: [^/?\#]* @ )?
+        (?<host> \[ [0-9A-Fa-f]* : [0-9A-Za-z:.%]{1,64} \] | [^\s:/?\#@\[\]{}]+ )
+        (?: : (?<port> [0-9$]+ ) )?
+        (?: [/?\#] .* )? $";
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
 /// Returns the host of an address or URL.
 pub(crate) fn host(endpoint: &str) -> &str {
     let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest.trim_start_matches('/'));
@@ -9,4 +29,41 @@ pub(crate) fn host(endpoint: &str) -> &str {
         return address;
     }
     rest.rsplit_once(':').map_or(rest, |(host, _)| host)
+}
+
+/// Returns an address or URL as `HOST:PORT`, without credentials and path; `None` if it names no host.
+///
+/// `default_port` applies if neither the address nor its scheme gives a port, and no reference may hold one.
+pub(crate) fn host_and_port(endpoint: &str, default_port: Option<&str>) -> Option<String> {
+    let endpoint = endpoint.trim();
+    // The separators within a reference are not those of the address.
+    let masked = REFERENCE.replace_all(endpoint, |found: &Captures<'_>| "$".repeat(found[0].len()));
+    let parts = ADDRESS.captures(&masked)?;
+    let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
+    let host = shown("host")?;
+    let implied_port = match parts.name("scheme").map(|scheme| scheme.as_str().to_ascii_lowercase()).as_deref() {
+        _ if host.ends_with('}') => None,
+        Some("http") => Some("80"),
+        Some("https") => Some("443"),
+        Some(_) | None => default_port.filter(|port| port.parse::<u16>().is_ok()),
+    };
+    let host = if host.contains('$') { host } else { host.to_ascii_lowercase() };
+    Some(match shown("port").as_deref().or(implied_port) {
+        Some(port) => format!("{host}:{port}"),
+        None => host,
+    })
+}
+
+/// Shortens each reference to what cannot be a credential: the name of a variable, and the address in its default.
+fn shown_references(text: &str) -> String {
+    let shown = REFERENCE.replace_all(text, |found: &Captures<'_>| {
+        let Some(variable) = VARIABLE.captures(&found[1]) else {
+            return "${…}".to_owned();
+        };
+        match variable.name("default").and_then(|default| host_and_port(default.as_str(), None)) {
+            Some(default) => format!("${{{}:-{default}}}", &variable["name"]),
+            None => format!("${{{}}}", &variable["name"]),
+        }
+    });
+    shown.into_owned()
 }
