@@ -1,9 +1,10 @@
 //! Finds collector components (receivers, exporters and so on) that a configuration requires but connected agents lack.
 //!
 //! Agents of the same build report the same component list, so a few lists cover a whole group.
-//! An agent is ignored if it reports no list or if its list cannot be read in time.
+//! An agent that reports no list cannot be checked. A list that was reported but cannot be read fails the check.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,9 @@ use ampora_raft::records::{AgentRecord, Group};
 use ampora_raft::selector::Selector;
 use ampora_rest::checks::MissingComponent;
 use ampora_view::redact;
+use futures_util::{StreamExt, stream};
 use serde_json::Value;
+use tokio::time::{sleep, timeout};
 
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
@@ -23,9 +26,13 @@ use crate::scan::AgentScan;
 use crate::{Bodies, ChangeError};
 
 /// Maximum number of distinct component lists to read.
-const LISTS_MAX: usize = 16;
-/// Total timeout for reading the lists, some of which are on other nodes.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const LISTS_MAX: usize = 64;
+/// The number of lists that are read at the same time.
+const CONCURRENT_READS: usize = 8;
+/// The timeout for asking one node for a list.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for reading all lists.
+const READ_TIMEOUT: Duration = Duration::from_secs(6);
 /// Maximum number of required types that are compared. No collector has this many component types.
 const REQUIRED_TYPES_MAX: usize = 512;
 /// Maximum number of example agents per component.
@@ -40,6 +47,10 @@ pub struct ComponentSurvey {
     pub missing: Vec<MissingComponent>,
     /// The types that any of the agents has, by section.
     pub available: BTreeMap<String, BTreeSet<String>>,
+    /// The number of agents whose list could not be read in time, or was beyond the limit of distinct lists.
+    pub unread: usize,
+    /// The number of agents that accept configuration, but report no list.
+    pub unreported: usize,
 }
 
 /// The connected agents that reported the same component list.
@@ -47,7 +58,7 @@ struct AgentsWithList {
     count: usize,
     examples: Vec<InstanceUid>,
     hash: BodyHash,
-    /// A node that stores the list.
+    /// The node that is asked first.
     home: NodeId,
 }
 
@@ -58,12 +69,8 @@ pub async fn survey_group(
     group: &Group,
     required: &[Component],
 ) -> ComponentSurvey {
-    let is_member = |record: &AgentRecord| {
-        let desired = fleet.desired(record);
-        desired.group.is_some_and(|found| found.name == group.name)
-    };
-    let by_list = group_by_list(fleet, &group.selector, is_member).await;
-    survey_lists(bodies, by_list, required).await
+    let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
+    survey(bodies, fleet, &group.selector, is_member, required).await
 }
 
 /// Like [`survey_group`], but for the connected agents that match `selector`.
@@ -73,57 +80,42 @@ pub async fn survey_selected(
     selector: &Selector,
     required: &[Component],
 ) -> ComponentSurvey {
-    let by_list = group_by_list(fleet, selector, |_| true).await;
-    survey_lists(bodies, by_list, required).await
+    survey(bodies, fleet, selector, |_| true, required).await
 }
 
-/// Groups connected agents by the component list that they reported. An agent must match both `selector` and
-/// `is_included`.
-async fn group_by_list(
+/// Compares `required` with the lists of the connected agents that match both `selector` and `is_included`.
+async fn survey(
+    bodies: &dyn Bodies,
     fleet: &Fleet,
     selector: &Selector,
     is_included: impl Fn(&AgentRecord) -> bool,
-) -> Vec<AgentsWithList> {
-    let mut scan = AgentScan::new(fleet.search(Some(selector)));
+    required: &[Component],
+) -> ComponentSurvey {
+    let mut survey = ComponentSurvey::default();
     let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
+    let mut scan = AgentScan::new(fleet.search(Some(selector)));
     while let Some(agents) = scan.next().await {
-        for record in agents {
-            let Some(hash) = record.components.filter(|_| fleet.session_valid(record)) else {
+        for record in agents.into_iter().filter(|record| fleet.session_valid(record) && is_included(record)) {
+            let Some(hash) = record.components else {
+                survey.unreported += usize::from(record.accepts_config());
                 continue;
             };
-            let is_new = !lists.contains_key(&hash);
-            if is_new && lists.len() == LISTS_MAX || !is_included(record) {
-                continue;
-            }
-            let entry = lists.entry(hash).or_insert_with(|| AgentsWithList {
-                count: 0,
-                examples: Vec::new(),
-                hash,
-                home: record.home,
-            });
-            entry.count += 1;
-            if entry.examples.len() < EXAMPLES_MAX {
-                entry.examples.push(record.uid);
+            survey.unread += 1;
+            if lists.len() < LISTS_MAX || lists.contains_key(&hash) {
+                let new = || AgentsWithList { count: 0, examples: Vec::new(), hash, home: record.home };
+                let entry = lists.entry(hash).or_insert_with(new);
+                entry.count += 1;
+                entry.examples.extend((entry.examples.len() < EXAMPLES_MAX).then_some(record.uid));
             }
         }
     }
-    lists.into_values().collect()
-}
-
-/// Reads each component list and compares it with `required`. Stops after [`READ_TIMEOUT`].
-async fn survey_lists(bodies: &dyn Bodies, by_list: Vec<AgentsWithList>, required: &[Component]) -> ComponentSurvey {
-    let mut survey = ComponentSurvey::default();
     let required = &required[..required.len().min(REQUIRED_TYPES_MAX)];
-    let deadline = tokio::time::sleep(READ_TIMEOUT);
-    tokio::pin!(deadline);
-    for entry in by_list {
-        let read = bodies.components(entry.hash, entry.home);
-        let list = tokio::select! {
-            result = read => result.ok().flatten(),
-            () = &mut deadline => break,
-        };
-        let Some(list) = list else { continue };
-        add_missing(&mut survey.missing, &entry.examples, entry.count, (&list, required));
+    let reads: Vec<_> = lists.into_values().map(|agents| read_list(bodies, fleet, agents)).collect();
+    let mut reads = pin!(stream::iter(reads).buffered(CONCURRENT_READS).take_until(sleep(READ_TIMEOUT)));
+    while let Some(read) = reads.next().await {
+        let Some((agents, list)) = read else { continue };
+        survey.unread -= agents.count;
+        add_missing(&mut survey.missing, &agents.examples, agents.count, (&list, required));
         for section in ComponentKind::ALL.map(ComponentKind::section) {
             let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
             let types = types.map(|(name, _)| redact::text(name).into_owned());
@@ -131,6 +123,19 @@ async fn survey_lists(bodies: &dyn Bodies, by_list: Vec<AgentsWithList>, require
         }
     }
     survey
+}
+
+/// Reads the list of some agents. If their home lacks it, any other live node may have it from an agent of the same
+/// build.
+async fn read_list(bodies: &dyn Bodies, fleet: &Fleet, agents: AgentsWithList) -> Option<(AgentsWithList, Value)> {
+    let others = fleet.nodes().filter(|node| node.live && node.id != agents.home).map(|node| node.id);
+    let nodes: Vec<_> = std::iter::once(agents.home).chain(others).collect();
+    for node in nodes {
+        if let Ok(Ok(Some(list))) = timeout(NODE_TIMEOUT, bodies.components(agents.hash, node)).await {
+            return Some((agents, list));
+        }
+    }
+    None
 }
 
 /// Adds each required component that `list` lacks to `missing`.
@@ -160,22 +165,33 @@ fn add_missing(
     }
 }
 
-/// Rejects a version that requires components which members of the group lack.
+/// Rejects a version that requires components which members of the group lack, or may lack because their lists cannot
+/// be read. Returns notes for the effect.
 pub(crate) async fn require(
     bodies: &dyn Bodies,
     fleet: &Fleet,
     group: &Group,
     RenderedVersion { version, template, files }: &RenderedVersion,
-) -> Result<(), ChangeError> {
+) -> Result<Vec<String>, ChangeError> {
     let required = run_collector_checks(files.clone()).await?.required;
-    let mut missing = survey_group(bodies, fleet, group, &required).await.missing;
-    if missing.is_empty() {
-        return Ok(());
+    if required.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ComponentSurvey { mut missing, unread, unreported, .. } = survey_group(bodies, fleet, group, &required).await;
+    let (group, version) = (Arc::clone(&group.name), group_version(version));
+    if missing.is_empty() && unread > 0 {
+        return Err(ChangeError::ComponentsUnknown { group, version, agents: unread });
+    } else if missing.is_empty() {
+        let (agents, report) = if unreported == 1 { ("agent", "reports") } else { ("agents", "report") };
+        let note = format!(
+            "the components of {version} are not checked for {unreported} {agents} of {group} that {report} none"
+        );
+        return Ok(Vec::from_iter((unreported > 0).then_some(note)));
     }
     // The error reaches invited clusters and the logs of CI jobs, so it must not quote the value of a variable.
     let written = run_collector_checks(template.clone()).await?.required;
     for component in missing.iter_mut().filter(|missing| written.iter().all(|written| written.name != missing.r#type)) {
         redact::REPLACEMENT.clone_into(&mut component.r#type);
     }
-    Err(ChangeError::ComponentsMissing { group: Arc::clone(&group.name), version: group_version(version), missing })
+    Err(ChangeError::ComponentsMissing { group, version, missing })
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use ampora_proto::config::File;
 use ampora_raft::consensus::View;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
@@ -28,6 +29,13 @@ pub trait Bodies: Sync {
     /// # Errors
     /// Fails if the store cannot be read.
     fn components(&self, hash: BodyHash, home: NodeId) -> BoxFuture<'_, io::Result<Option<Value>>>;
+
+    /// Reads the files of an effective configuration that an agent reported. Returns `None` if neither this node nor
+    /// `home` provides them.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    fn effective(&self, hash: BodyHash, home: NodeId) -> BoxFuture<'_, io::Result<Option<Vec<File>>>>;
 }
 
 /// The inputs of a change, apart from the fleet and the request.

@@ -45,6 +45,11 @@ pub enum ChangeError {
     VariablesMissing { group: Arc<str>, version: GroupVersion, names: Vec<String> },
     #[error("{version} uses components that connected agents of {group} lack")]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
+    #[error(
+        "{version} cannot be checked, because the components that {agents} connected {} of {group} reported cannot be read",
+        if *agents == 1 { "agent" } else { "agents" }
+    )]
+    ComponentsUnknown { group: Arc<str>, version: GroupVersion, agents: usize },
     #[error("{agents} {} would change, and the limit is {max}", if *agents == 1 { "agent" } else { "agents" })]
     TooManyAffected { agents: usize, max: usize },
     /// The selector of the stage with this index matches no member.

@@ -7,7 +7,9 @@
 
 pub mod apply;
 pub mod components;
+pub mod content;
 mod context;
+pub mod diff;
 mod error;
 pub mod files;
 pub mod groups;

@@ -10,7 +10,6 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
 use ampora_rest::groups::GroupAgents;
-use ampora_view::confirmed::{accepts_config, is_confirmed, running_hash};
 
 use crate::scan::AgentScan;
 
@@ -18,7 +17,7 @@ use crate::scan::AgentScan;
 const TAKEN_BY_MAX: usize = 5;
 
 /// The progress of a group's members toward its target version. Only connected members count as
-/// affected, confirmed or failed.
+/// affected or confirmed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberCounts {
     /// All members.
@@ -29,8 +28,6 @@ pub struct MemberCounts {
     pub affected: usize,
     /// Members that have confirmed the target version.
     pub confirmed: usize,
-    /// Members on which the assigned version failed.
-    pub failed: usize,
     /// The number of connected members that run each configuration hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
 }
@@ -62,7 +59,7 @@ impl OverlapCounts {
 pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.target_release_for(group, record));
-    version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
+    version.is_some_and(|version| record.accepts_config() && !record.runs(version.hash))
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
@@ -75,8 +72,7 @@ pub fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMa
     }
     for agent in index.agents(None) {
         if let Some((group, counts)) = agent.assignment.group.as_ref().and_then(|name| groups.get_mut(name)) {
-            let desired = Desired { group: Some(Arc::clone(group)), version: agent.assignment.desired.clone() };
-            counts.add(fleet, group, &desired, &agent.record);
+            counts.add(fleet, group, &agent.record, agent.assignment.has_failed);
         }
     }
     groups.into_iter().map(|(name, (_, counts))| (Arc::clone(name), counts)).collect()
@@ -97,7 +93,7 @@ impl GroupCounts {
         let desired = fleet.desired(record);
         let actual_group = desired.group.as_ref();
         if actual_group.is_some_and(|actual| actual.name == group.name) {
-            self.members.add(fleet, group, &desired, record);
+            self.members.add(fleet, group, record, desired.has_failed);
         }
         self.taken_by.add(&group.name, &desired);
     }
@@ -116,24 +112,20 @@ pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
 }
 
 impl MemberCounts {
-    fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
-        let is_affected = is_outdated(fleet, desired, record);
-        let version = fleet.target_release_for(group, record);
-        let runs_target = version.is_some_and(|version| is_confirmed(record, version.hash));
+    /// Counts a member. `has_failed` is [`Desired::has_failed`].
+    fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord, has_failed: bool) {
         self.matched += 1;
         if !fleet.session_valid(record) {
             self.disconnected += 1;
             return;
         }
-        if let Some(hash) = running_hash(record) {
+        if let Some(hash) = record.running_hash() {
             *self.running_by_hash.entry(hash).or_default() += 1;
         }
-        self.affected += usize::from(is_affected);
-        let has_failed = has_failed(fleet, group, record);
-        // A quarantine makes the settled version the target again. An agent that runs it then counts as confirmed,
-        // although it failed with the quarantined version.
-        self.confirmed += usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
-        self.failed += usize::from(has_failed);
+        if let Some(target) = fleet.target_release_for(group, record) {
+            self.affected += usize::from(record.accepts_config() && !record.runs(target.hash));
+            self.confirmed += usize::from(record.runs(target.hash) && !has_failed);
+        }
     }
 }
 
@@ -155,19 +147,14 @@ impl MemberCounts {
     }
 }
 
-/// Resolves a hash to a version. Prefers the group's own versions. Otherwise, returns the newest
+/// Resolves a hash to a version. Prefers the group's own releases, and then any release. Otherwise, returns the newest
 /// version with that hash from the first configuration that contains one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<ReleaseRef> {
-    let assignment = group.assignment.iter();
-    let assigned = assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
-    let rollout = fleet.rollout(&group.name);
-    let earlier_versions = rollout.into_iter().flat_map(|rollout| {
-        let quarantined = rollout.quarantined.iter().map(|quarantine| &quarantine.version);
-        rollout.previous.iter().chain(quarantined)
-    });
-    let mut own_versions = assigned.chain(earlier_versions);
-    if let Some(version) = own_versions.find(|version| version.hash == hash) {
-        return Some(version.clone());
+    let quarantined = fleet.quarantines(&group.name).iter().map(|quarantine| &quarantine.release);
+    let mut own = group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(quarantined);
+    let any = || fleet.release_with_hash(hash).map(|release| &release.reference);
+    if let Some(release) = own.find(|release| release.hash == hash).or_else(any) {
+        return Some(release.clone());
     }
     // The files of every version are stored as a referenced body. Without one for this hash, skip the search.
     fleet.body(&hash).filter(|body| body.references > 0)?;
@@ -176,17 +163,6 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<ReleaseR
         let version = versions.find(|version| version.hash == hash)?;
         Some(configuration.reference_to(version))
     })
-}
-
-/// Returns whether the assigned version failed on the agent or made it unhealthy.
-fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
-    let assignment = group.assignment.as_ref();
-    let assigned = assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
-    let rollout = fleet.rollout(&group.name);
-    // The candidate is the version on trial in a rollout. It lists the agents on which it has failed.
-    let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
-    assigned.is_some_and(|version| record.config.failed_hash == Some(version.hash))
-        || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
 }
 
 /// Visits all members of a group, also those that do not accept remote configuration at present.

@@ -263,10 +263,10 @@ pub struct Quarantine {
     /// The same as `agents`.
     pub failures: u32,
     pub hash: String,
-    /// The error of the agent that failed last.
+    /// The most frequent error of those agents.
     pub message: String,
     pub name: Arc<str>,
-    /// A summary with the number of failures and the last error.
+    /// A summary with the number of failures and that error.
     pub reason: String,
     pub since: String,
     pub version: u32,

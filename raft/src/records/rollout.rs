@@ -243,6 +243,13 @@ pub struct RolloutCounts {
     pub stranded: u32,
 }
 
+impl RolloutCounts {
+    /// The number of agents that failed or were unhealthy.
+    pub fn hurt(self) -> u32 {
+        self.failed.saturating_add(self.unhealthy)
+    }
+}
+
 /// The evidence that a rollout lacks. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {

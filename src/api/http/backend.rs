@@ -224,6 +224,12 @@ pub struct ReportedFile {
     pub body: Bytes,
 }
 
+impl From<ReportedFile> for ampora_proto::config::File {
+    fn from(ReportedFile { name, content_type, body }: ReportedFile) -> Self {
+        Self { name: name.to_string(), content_type: content_type.to_string(), body }
+    }
+}
+
 /// The connection state of an agent, known only to its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Presence {

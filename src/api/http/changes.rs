@@ -3,6 +3,7 @@
 use std::io;
 
 use ampora_changes::{Bodies, ChangeContext, ChangeError};
+use ampora_proto::config::File;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId};
 use ampora_raft::proposal::Origin;
 use ampora_rest::checks::MissingComponent;
@@ -28,6 +29,13 @@ impl Bodies for Api {
 
     fn components(&self, hash: BodyHash, home: NodeId) -> BoxFuture<'_, io::Result<Option<Value>>> {
         self.backend.reported_json(ReportedKind::Components, ReportedBodyRef { hash, home })
+    }
+
+    fn effective(&self, hash: BodyHash, home: NodeId) -> BoxFuture<'_, io::Result<Option<Vec<File>>>> {
+        Box::pin(async move {
+            let files = self.backend.reported_files(ReportedBodyRef { hash, home }).await?;
+            Ok(files.map(|files| files.into_iter().map(File::from).collect()))
+        })
     }
 }
 
@@ -61,6 +69,7 @@ impl From<ChangeError> for Problem {
             ChangeError::ComponentsMissing { missing, .. } => {
                 (Code::ComponentsMissing, missing.iter().map(describe_missing).collect())
             }
+            ChangeError::ComponentsUnknown { .. } => (Code::ComponentsMissing, vec![at("/configuration", &detail)]),
             ChangeError::TooManyAffected { .. } => (Code::TooManyAffected, vec![at("/max_affected", &detail)]),
             ChangeError::StageEmpty { index, .. } => {
                 (Code::StageEmpty, vec![at(format!("/stages/{index}/selector"), &detail)])

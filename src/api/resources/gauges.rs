@@ -96,7 +96,7 @@ async fn update_gauges(api: &Api) {
 fn set_rollout_gauges(fleet: &Fleet) {
     let mut counts = BTreeMap::from_iter(RolloutState::ALL.iter().map(|state| (state.clone(), 0_u32)));
     for record in fleet.rollouts(None) {
-        *counts.entry(phase::state(fleet, record)).or_default() += 1;
+        *counts.entry(phase::state(record)).or_default() += 1;
     }
     for (state, count) in counts {
         metrics::gauge!(names::ROLLOUTS, "state" => state.to_string()).set(count);
@@ -118,8 +118,8 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
-    // Count only groups whose next version is quarantined. A reverted or replaced version needs no attention.
-    let blocked_groups = fleet.groups(None).filter(|group| fleet.is_next_quarantined(group));
+    // Count only groups whose assigned version is quarantined. A reverted or replaced version needs no attention.
+    let blocked_groups = fleet.groups(None).filter(|group| fleet.assigned_quarantine(group).is_some());
     let mut counts = GaugeCounts {
         quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use ampora_proto::excerpt::CUT;
+use ampora_raft::fleet::Desired;
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::{AgentRecord, Gate};
 use ampora_rest::agents::ConfigCondition;
 
 /// Part of the supervisor's error when its collector has exited.
@@ -31,9 +33,32 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
     }
 }
 
-/// Returns a hint for a configuration that failed on an agent.
+/// Returns a hint for a configuration that failed on an agent: the cause, the agent's way back, and the remedy.
+fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
+    let uid = record.uid;
+    let trial = record.trial().filter(|_| desired.has_failed);
+    let cause = match trial.and_then(|trial| trial.failure.as_ref()) {
+        Some(failure) if failure.gate == Gate::Unhealthy => {
+            "the agent was unhealthy for too long or too often with this configuration".to_owned()
+        }
+        // The failure of an agent that gave no reason is recorded under the name of its gate.
+        Some(failure) if *failure.message == *failure.gate.as_str() => config_hint(uid, ""),
+        Some(_) | None => config_hint(uid, error),
+    };
+    let way_back = match trial.zip(desired.version.as_ref()) {
+        Some((trial, release)) if release.id == trial.release => "; the agent has no way back".to_owned(),
+        Some((_, release)) => {
+            let progress = if record.runs(release.hash) { "has returned to" } else { "is sent back to" };
+            format!("; the agent {progress} {}@{}", release.configuration, release.version)
+        }
+        None => String::new(),
+    };
+    format!("{cause}{way_back} (assign a corrected version, or try again with `ampora agents push {uid}`)")
+}
+
+/// Explains the error of an agent that reported a configuration as failed.
 fn config_hint(uid: InstanceUid, error: &str) -> String {
-    let message = if error.is_empty() {
+    if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log".to_owned()
     } else if error.contains(CUT) {
         format!("this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error")
@@ -47,14 +72,22 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
         )
     } else {
         format!("the agent refused this configuration: {error}")
-    };
-    format!("{message} (assign a corrected version, or push it again once the cause is gone)")
+    }
 }
 
-/// Returns a suggested action, given the agent's reported error and the name of its group.
-pub(super) fn hint(condition: ConfigCondition, uid: InstanceUid, error: &str, group: &str) -> Cow<'static, str> {
+/// Returns a suggested action, given the agent's redacted error.
+pub(super) fn hint(
+    condition: ConfigCondition,
+    record: &AgentRecord,
+    desired: &Desired,
+    error: &str,
+) -> Cow<'static, str> {
+    let group = desired.group.as_ref().map_or("", |group| &*group.name);
     let text = match condition {
         ConfigCondition::Current | ConfigCondition::Unmanaged => "",
+        ConfigCondition::Offline | ConfigCondition::Applying if record.course.is_unverified => {
+            "the agent has not said what it runs since the restore, and is offered nothing until it does"
+        }
         ConfigCondition::NoCapability => {
             "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
              into its supervisor's file and restart the supervisor, or take the agent out of the group"
@@ -75,13 +108,23 @@ pub(super) fn hint(condition: ConfigCondition, uid: InstanceUid, error: &str, gr
             "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
         }
         ConfigCondition::Waiting => {
-            "the rollout has not reached this agent yet: wait, or set the pace of the group to \
-             all-at-once"
+            return Cow::Owned(format!(
+                "the rollout has not reached this agent yet: `ampora rollouts list --group {group}` shows its progress"
+            ));
         }
-        ConfigCondition::Failed => return Cow::Owned(config_hint(uid, error)),
+        ConfigCondition::Held => {
+            let assigned = desired.group.as_ref().and_then(|group| group.assigned.as_ref());
+            let version = assigned.map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
+            return Cow::Owned(format!(
+                "the agent keeps what it runs, because it was moved into the group or runs something that a restored \
+                 backup does not know: resume the group's rollout if one is paused, or run \
+                 `ampora rollouts start {group} --config {version}`"
+            ));
+        }
+        ConfigCondition::Failed => return Cow::Owned(failure_hint(record, desired, error)),
         ConfigCondition::Quarantined => {
             return Cow::Owned(format!(
-                "the next configuration failed on too many agents of group {group} and is not offered there: \
+                "the assigned version failed on too many agents of group {group} and is not offered there: \
                  assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
                  again with `ampora groups lift {group}`"
             ));

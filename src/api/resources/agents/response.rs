@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_live::row::desired_version;
-use ampora_live::state::{StateContext, config_condition};
+use ampora_live::state::{StateContext, config_condition, config_error, withheld};
 use ampora_proto::capabilities;
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
@@ -124,6 +124,7 @@ impl<'a> AgentPresenter<'a> {
             last_change: rfc3339(record.last_change),
             dry_run: None,
             would_change: None,
+            effect: None,
             region: None,
             incomplete: None,
         }
@@ -138,12 +139,13 @@ impl<'a> AgentPresenter<'a> {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
         let why = config_condition(record, &desired, &self.view.fleet, state);
-        let group = desired.group.as_ref().map_or("", |group| &*group.name);
-        let error = redact::shared(&record.config.error);
-        let is_error_for_desired = version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
+        let error = redact::shared(config_error(record, desired.has_failed));
+        let is_error_current =
+            desired.has_failed || version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
         AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
             desired: version.map(desired_version),
+            withheld: withheld(record, &desired).map(desired_version),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, report the failure instead of the agent's latest status.
             status: status_name(if why == ConfigCondition::Failed {
@@ -152,13 +154,13 @@ impl<'a> AgentPresenter<'a> {
                 record.config.status
             })
             .into(),
-            error: if is_error_for_desired { Arc::clone(&error) } else { Arc::from("") },
+            error: if is_error_current { Arc::clone(&error) } else { Arc::from("") },
             effective_hash: record
                 .effective
                 .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
             drifted: why.is_drifted(),
             why: why.into(),
-            hint: failure::hint(why, record.uid, &error, group),
+            hint: failure::hint(why, record, &desired, &error),
         }
     }
 }

@@ -1,38 +1,21 @@
 //! `GET /configurations/{name}/diff`: compares two versions file by file.
-//!
-//! Secrets are redacted, and changed secrets are marked. To withstand hostile input, all files in a
-//! request share one size limit and one deadline. After the deadline, diffs are still correct but
-//! no longer minimal.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ampora_base::clock::SystemClock;
 use ampora_base::tasks::Tasks;
+use ampora_changes::diff::{DiffLimits, compare};
 use ampora_changes::versions::{find_configuration, read_files};
-use ampora_proto::config::{File, Files};
-use ampora_rest::configurations::{DiffOmission, DiffQuery, FileChange, FileDiff, VersionDiff};
-use ampora_view::redact;
+use ampora_rest::configurations::{DiffQuery, VersionDiff};
 use axum::Json;
 use axum::extract::State;
-use similar::TextDiff;
 
 use super::{audit_raw_read, authorize_raw, find_named_version};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
 
-/// The time that one request may spend searching for minimal diffs.
-const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Maximum total size of the diffs in a response. Files beyond it are listed without a diff.
-const DIFF_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// The text appended to `[REDACTED]` if the secret does not occur in the old version.
-const NEW_SECRET_SUFFIX: &str = " (new)";
-
-/// The number of unchanged lines that are shown around a change.
-const CONTEXT_LINES: usize = 3;
+/// The limits of one request.
+const LIMITS: DiffLimits = DiffLimits { time: Duration::from_millis(500), bytes: 2 * 1024 * 1024 };
 
 /// `GET /configurations/{name}/diff?from=&to=`.
 pub(super) async fn diff(
@@ -54,189 +37,10 @@ pub(super) async fn diff(
     }
     let (old, new) = (read_files(&api, from.hash).await?, read_files(&api, to.hash).await?);
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
-    let task = Tasks::new().spawn_blocking(move || compare(&labels, &old, &new, is_raw));
+    let task = Tasks::new().spawn_blocking(move || compare(&labels, [&old, &new], is_raw, LIMITS));
     let files = task.await.map_err(|error| {
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")
     })?;
     Ok(Json(VersionDiff { files, from: from.number, name, redacted: !is_raw, to: to.number }))
-}
-
-/// Compares all files of either version, in name order. `labels` name the old and the new version in the diff headers.
-fn compare(labels: &[String; 2], old: &Files, new: &Files, is_raw: bool) -> Vec<FileDiff> {
-    let mut sides_by_name: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
-    for (side, files) in [old, new].into_iter().enumerate() {
-        for file in files.iter() {
-            sides_by_name.entry(&file.name).or_default()[side] = Some(file);
-        }
-    }
-    let started = SystemClock.micros();
-    let mut bytes_left = DIFF_BYTES_MAX;
-    let files = sides_by_name.into_iter().map(|(name, sides)| {
-        let timeout = DIFF_TIMEOUT.saturating_sub(SystemClock.elapsed(started));
-        let paths = [&labels[0], &labels[1]].map(|label| match name {
-            "" => label.clone(),
-            name => format!("{label}/{name}"),
-        });
-        compare_file(name, sides, &paths, (timeout, is_raw), &mut bytes_left)
-    });
-    files.collect()
-}
-
-/// Compares the old and new side of one file, and subtracts the size of the diff from `bytes_left`.
-fn compare_file(
-    name: &str,
-    sides: [Option<&File>; 2],
-    paths: &[String; 2],
-    (timeout, is_raw): (Duration, bool),
-    bytes_left: &mut usize,
-) -> FileDiff {
-    let change = match sides {
-        [None, _] => FileChange::Added,
-        [_, None] => FileChange::Removed,
-        [Some(old), Some(new)] if old == new => FileChange::Same,
-        [Some(_), Some(_)] => FileChange::Changed,
-    };
-    let texts = sides.map(|side| side.map_or(Ok(""), |file| std::str::from_utf8(&file.body)));
-    let mut only_secrets = false;
-    let (diff, omitted) = match texts {
-        _ if change == FileChange::Same => (Some(String::new()), None),
-        [Ok(old), Ok(new)] => {
-            let text = if is_raw {
-                unified_diff([old, new], paths, timeout)
-            } else {
-                let output = redacted_diff([old, new], paths, timeout);
-                only_secrets = change == FileChange::Changed && output.only_secrets;
-                output.text
-            };
-            if text.len() <= *bytes_left {
-                *bytes_left -= text.len();
-                (Some(text), None)
-            } else {
-                (None, Some(DiffOmission::TooLarge))
-            }
-        }
-        [Err(_), _] | [_, Err(_)] => (None, Some(DiffOmission::NotText)),
-    };
-    let [from_content_type, to_content_type] = sides.map(|side| side.map(|file| file.content_type.clone()));
-    FileDiff { change, diff, from_content_type, name: name.to_owned(), omitted, only_secrets, to_content_type }
-}
-
-/// A diff without secrets.
-struct RedactedDiff {
-    text: String,
-    /// Whether the texts differ, but only in their secrets.
-    only_secrets: bool,
-}
-
-/// Compares two texts without revealing their secrets.
-///
-/// Each secret is first replaced with a numbered marker, so that a changed secret still appears as a changed line. In
-/// the resulting diff, the markers are replaced with `[REDACTED]`.
-fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
-    let mut markers = redact::SecretMarkers::default();
-    let marked = texts.map(|text| redact::with_markers(text, &mut markers));
-    let [old_redacted, new_redacted] = marked.each_ref().map(|text| redact::replace_markers(text, |_| ""));
-    let old_secret_numbers: BTreeSet<&str> = redact::marker_numbers(&marked[0]).collect();
-    let diff = unified_diff(marked.each_ref().map(String::as_str), paths, timeout);
-    let lines = diff.split_inclusive('\n').map(|line| {
-        let is_added = line.starts_with('+');
-        redact::replace_markers(line, |number| {
-            if is_added && !old_secret_numbers.contains(number) { NEW_SECRET_SUFFIX } else { "" }
-        })
-    });
-    RedactedDiff { text: lines.collect(), only_secrets: old_redacted == new_redacted && marked[0] != marked[1] }
-}
-
-fn unified_diff([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
-    let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
-    diff.unified_diff().context_radius(CONTEXT_LINES).header(&paths[0], &paths[1]).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn files(contents: &[(&str, &[u8])]) -> Files {
-        let file = |(name, body): &(&str, &[u8])| File {
-            name: (*name).to_owned(),
-            content_type: "text/yaml".to_owned(),
-            body: Bytes::copy_from_slice(body),
-        };
-        Files::new(contents.iter().map(file).collect()).unwrap()
-    }
-
-    fn diff_files(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {
-        let labels = ["edge@1".to_owned(), "edge@2".to_owned()];
-        let diffs = compare(&labels, &files(old), &files(new), false);
-        diffs.iter().map(|file| json!(file)).collect()
-    }
-
-    #[test]
-    fn all_files_of_either_version_are_listed() {
-        let old: &[(&str, &[u8])] = &[("", b"a: 1\nb: 2\n"), ("gone", b"x\n"), ("same", b"s"), ("z", b"\xff")];
-        let new: &[(&str, &[u8])] = &[("", b"a: 1\nb: 3\n"), ("new", b"y"), ("same", b"s"), ("z", b"z")];
-        let diffs = diff_files(old, new);
-        let file_named = |name: &str| diffs.iter().find(|file| file["name"] == name).unwrap();
-        assert_eq!(diffs.len(), 5);
-        assert_eq!(file_named("")["change"], "changed");
-        assert_eq!(file_named("")["diff"], "--- edge@1\n+++ edge@2\n@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: 3\n");
-        assert_eq!(file_named("gone")["change"], "removed");
-        assert_eq!(
-            file_named("new")["diff"],
-            "--- edge@1/new\n+++ edge@2/new\n@@ -0,0 +1 @@\n+y\n\\ No newline at end of file\n"
-        );
-        assert_eq!((&file_named("same")["change"], &file_named("same")["diff"]), (&json!("same"), &json!("")));
-        assert_eq!(file_named("z")["omitted"], "not_text");
-        assert_eq!(file_named("z")["diff"], Value::Null);
-    }
-
-    #[test]
-    fn secrets_are_hidden_and_their_change_is_marked() {
-        let diffs = diff_files(
-            &[("", b"a: 1\npassword: old\ntoken: same\n")],
-            &[("", b"a: 1\npassword: fresh\ntoken: same\n")],
-        );
-        assert_eq!(
-            diffs[0]["diff"],
-            "--- edge@1\n+++ edge@2\n@@ -1,3 +1,3 @@\n a: 1\n-password: \"[REDACTED]\"\n\
-             +password: \"[REDACTED] (new)\"\n token: \"[REDACTED]\"\n"
-        );
-        assert_eq!(diffs[0]["only_secrets"], true);
-        let diffs = diff_files(&[("", b"a: 1\npassword: x\n")], &[("", b"a: 2\npassword: x\n")]);
-        assert_eq!(diffs[0]["only_secrets"], false);
-    }
-
-    #[test]
-    fn hostile_files_are_compared_in_bounded_time() {
-        // Many pseudo-random lines with only four distinct values make a minimal diff very slow to find.
-        let lines = |seed: u64| -> Vec<u8> {
-            let mut state = seed;
-            let next = move || {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
-                [b'a' + u8::try_from((state >> 33) % 4).unwrap(), b'\n']
-            };
-            std::iter::repeat_with(next).take(500_000).flatten().collect()
-        };
-        let started = SystemClock.micros();
-        let labels = ["a".to_owned(), "b".to_owned()];
-        let (old, new) = (lines(1), lines(2));
-        let diffs = compare(&labels, &files(&[("", &old)]), &files(&[("", &new)]), true);
-        let elapsed = SystemClock.elapsed(started);
-        assert_eq!(diffs[0].change, FileChange::Changed);
-        assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
-    }
-
-    #[test]
-    fn diffs_beyond_the_size_limit_are_omitted() {
-        // Each diff has about 1 MB, so only the first two fit into `DIFF_BYTES_MAX`.
-        let lines = vec![b'\n'; 500_000];
-        let diffs = diff_files(&[("a", &lines), ("b", &lines)], &[("c", &lines), ("d", &lines)]);
-        let omitted: Vec<&Value> = diffs.iter().map(|file| &file["omitted"]).collect();
-        let too_large = json!("too_large");
-        assert_eq!(omitted, [&Value::Null, &Value::Null, &too_large, &too_large]);
-    }
 }

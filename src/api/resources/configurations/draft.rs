@@ -55,6 +55,7 @@ pub(super) async fn check_draft(
     let not_compared = Unchecked::Components.to_string();
     if let Some(limit) = report.not_checked.iter_mut().find(|limit| **limit == not_compared)
         && !survey.available.is_empty()
+        && survey.unread == 0
     {
         *limit = Unchecked::UnreportedComponents.to_string();
     }

@@ -76,7 +76,7 @@ async fn list(
 pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
-        if let Some(version) = group.assigned() {
+        if let Some(version) = &group.assigned {
             let usage = ConfigurationUser {
                 agents: index.count_members(&group.name),
                 group: Arc::clone(&group.name),

@@ -174,7 +174,15 @@ impl BatchBuilder<'_> {
 
     fn add_group_events(&mut self) {
         let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
-        let names = new.changed_groups(old);
+        let changed_rollouts: Vec<_> = new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout(id)).collect();
+        // A group shows the failures of its latest rollout, although they are not part of its record.
+        let recounted = changed_rollouts.iter().filter(|record| {
+            old.rollout(record.id).is_some_and(|before| before.progress.counts.hurt() != record.progress.counts.hurt())
+        });
+        let mut names = new.changed_groups(old);
+        names.extend(recounted.filter_map(|record| new.group(&record.group)).map(|group| Arc::clone(&group.name)));
+        names.sort();
+        names.dedup();
         let mut member_counts = count_members_by_group(&self.new.index, &names);
         for name in names {
             if let Some(group) = new.group(&name) {
@@ -186,7 +194,7 @@ impl BatchBuilder<'_> {
             }
             self.unreported.remove(&Subject::Group(name));
         }
-        for record in new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout(id)) {
+        for record in changed_rollouts {
             self.add(LiveKind::RolloutChanged, &rollouts::rollout_body(new, record, now));
         }
     }

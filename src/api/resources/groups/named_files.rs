@@ -1,15 +1,20 @@
 //! Warns before an unnamed file is assigned to agents that use named files. Some agents ignore the
 //! unnamed file but still report the configuration as applied.
 
+use std::time::Duration;
+
 use ampora_changes::scan::STRIDE;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, ReleaseRef};
 use ampora_view::redact;
 
-use super::warnings::{READ_TIMEOUT, SAMPLE_SIZE};
 use crate::Api;
 use crate::http::backend::ReportedBodyRef;
 
+/// Maximum number of effective configurations that are read for the warning.
+const SAMPLE_SIZE: usize = 4;
+/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of a reported file name that a warning repeats.
 const NAME_BYTES_MAX: usize = 64;
 
@@ -55,8 +60,7 @@ async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &R
         let Some(hash) = record.effective.filter(|hash| !read_hashes.contains(hash)) else {
             continue;
         };
-        let desired = fleet.desired(record);
-        if desired.group.is_none_or(|actual| actual.name != group.name) || !record.can_run(version) {
+        if fleet.group_of(record).is_none_or(|actual| actual.name != group.name) || !record.can_run(version) {
             continue;
         }
         if read_hashes.len() == SAMPLE_SIZE {

@@ -6,37 +6,37 @@ use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::{group_version, pace_name};
 use ampora_changes::members::MemberCounts;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Candidate, Group, Quarantined, ReleaseRef, Role};
+use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan};
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
+use crate::resources::rollouts::plan_body;
+
 /// Builds the representation of a group from its record and counts, as `role` may see it.
 pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
-    let assignment = group.assignment.as_ref();
-    let settled = assignment.and_then(|assignment| assignment.settled.as_ref());
-    let next = assignment.and_then(|assignment| assignment.next.as_ref());
-    let rollout = fleet.rollout(&group.name);
-    let quarantined = rollout.map_or(&[][..], |rollout| &rollout.quarantined);
-    let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
-    let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
+    let quarantined = fleet.quarantines(&group.name);
+    let latest = group.rollout.and_then(|id| fleet.rollout(id));
     let body = rest::Group {
         affected: counts.affected,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
-        configuration: next.or(settled).map(group_version),
+        configuration: group.assigned.as_ref().map(group_version),
         confirmed: counts.confirmed,
         disconnected: counts.disconnected,
         dry_run: None,
-        failed: counts.failed,
+        effect: None,
+        failed: latest.map_or(0, |latest| latest.progress.counts.hurt() as usize),
+        latest_rollout: latest.map(|latest| latest.id.to_string()),
         matched: counts.matched,
         name: group.name.clone(),
-        next: next.map(group_version),
+        next: group.next().map(group_version),
         pace: pace_name(group.pace),
-        previous: previous.map(group_version),
+        plan: group.plan.as_deref().map(plan_body),
+        previous: group.previous.as_ref().map(group_version),
         priority: group.priority,
         quarantined: quarantined.last().map(quarantine_body),
-        quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.version.hash.to_string()).collect(),
+        quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.release.hash.to_string()).collect(),
         revision: group.revision,
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
         running: counts
@@ -45,22 +45,26 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
             .map(|(version, agents)| running_version(&version, agents))
             .collect(),
         selector: group.selector.source.clone(),
-        settled: settled.map(group_version),
+        settled: group.settled.as_ref().map(group_version),
         taken_by: None,
-        variables: fleet.variables(&group.name).clone(),
+        variables: group.variables.clone(),
         warnings: None,
         would_change: None,
-        window: candidate.and_then(current_batch),
+        window: latest.and_then(|latest| current_batch(latest)),
         region: None,
     };
     redacted_for(body, role)
 }
 
-/// Redacts the selector and the variables for viewers. Operators see the real values, so that they can edit the
+/// Redacts the selectors and the variables for viewers. Operators see the real values, so that they can edit the
 /// group.
 fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
     if role == Role::Viewer {
         group.selector = redact::selector(&group.selector);
+        let stages = group.plan.iter_mut().flat_map(|plan| &mut plan.stages);
+        for selector in stages.filter_map(|stage| stage.selector.as_mut()) {
+            *selector = redact::selector(&selector.as_str().into()).to_string();
+        }
         // Redact all values, because any variable may hold a password, whatever its name.
         for value in group.variables.values_mut() {
             *value = redact::REPLACEMENT.into();
@@ -79,23 +83,24 @@ fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {
 }
 
 /// Returns the current batch, if a slow start is in progress.
-fn current_batch(candidate: &Candidate) -> Option<GroupWindow> {
-    (candidate.settled_at.is_none() && candidate.size > 0).then(|| GroupWindow {
-        agents: candidate.size,
-        failed: candidate.failed.len(),
-        opened_at: rfc3339(candidate.opened_at),
+fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
+    let batch = rollout.stages.last().filter(|_| rollout.plan == RolloutPlan::SlowStart && rollout.is_under_way())?;
+    Some(GroupWindow {
+        agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
+        failed: rollout.progress.counts.hurt() as usize,
+        opened_at: rfc3339(batch.opened_at),
     })
 }
 
 fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
-    let version = group_version(&quarantine.version);
+    let version = group_version(&quarantine.release);
     Quarantine {
         agents: quarantine.failures,
         failures: quarantine.failures,
         hash: version.hash,
-        message: redact::text(quarantine.message()).into_owned(),
+        message: redact::text(&quarantine.message).into_owned(),
         name: version.name,
-        reason: redact::text(&quarantine.reason).into_owned(),
+        reason: redact::text(&quarantine.reason()).into_owned(),
         since: rfc3339(quarantine.since),
         version: version.version,
     }

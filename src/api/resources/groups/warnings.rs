@@ -1,17 +1,10 @@
-//! Warnings about a group's selector and assignment.
-
-use std::time::Duration;
+//! Warnings about a group's selector, assignment and variables.
 
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Group, Role};
+use ampora_raft::records::{Group, ReleaseRef, Role};
 
 use super::{kinds, named_files};
 use crate::Api;
-
-/// Maximum number of effective configurations that are read for one warning.
-pub(super) const SAMPLE_SIZE: usize = 4;
-/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;
@@ -20,7 +13,29 @@ const LISTED_TOKENS_MAX: usize = 3;
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
     let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
-    kinds::warnings(api, fleet, group).await.into_iter().chain(unnamed_file_warning).chain(labels_warning).collect()
+    // The warning compares values, so a viewer's dry run could confirm a guess with it.
+    let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
+    let warnings = [kinds::warning(fleet, group).await, unnamed_file_warning, variables_warning, labels_warning];
+    warnings.into_iter().flatten().collect()
+}
+
+/// Returns a warning if the group has values that no rollout brings to the agents which use them.
+fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
+    let assigned = fleet.release(group.assigned.as_ref()?.id)?;
+    let name = |release: &ReleaseRef| format!("{}@{}", release.configuration, release.version);
+    let older_values = |release: &ReleaseRef, is_relevant: &dyn Fn(&str) -> bool| {
+        let used = fleet.release(release.id)?.variables.iter();
+        let older = used.filter(|(name, value)| is_relevant(name) && group.variables.get(*name) != Some(*value));
+        let names: Vec<&str> = older.map(|(name, _)| &**name).collect();
+        let values = if names.len() == 1 { "an older value" } else { "older values" };
+        (!names.is_empty()).then(|| format!("agents run {} with {values} of {}", name(release), names.join(", ")))
+    };
+    if let Some(warning) = older_values(group.assigned.as_ref()?, &|_| true) {
+        return Some(format!("{warning}; assign it again to roll it out"));
+    }
+    let is_dropped = |name: &str| group.variables.contains_key(name) && !assigned.variables.contains_key(name);
+    let warning = older_values(group.settled.as_ref()?, &is_dropped)?;
+    Some(format!("{warning} until {} replaces it", name(group.next()?)))
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
@@ -29,8 +44,8 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
     let mut tokens = fleet.enrollment_tokens(None).peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {
         return Some(
-            "agents decide by the labels that they report whether they are in this group: create \
-             enrollment tokens with a label and select it by server.KEY"
+            "any agent can join this group by reporting matching labels: to prevent that, create enrollment tokens \
+             with a label, and use server.KEY in the selector"
                 .to_owned(),
         );
     }
@@ -46,8 +61,8 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
     };
     (!names.is_empty()).then(|| {
         format!(
-            "agents with {which} decide by the labels that they report whether they are in this group: give the \
-             token a label and select it by server.KEY"
+            "any agent with {which} can join this group by reporting matching labels: to prevent that, give the token \
+             a label, and use server.KEY in the selector"
         )
     })
 }

@@ -20,7 +20,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 pub(crate) use self::import::import;
-pub(crate) use self::response::rollout_body;
+pub(crate) use self::response::{plan_body, rollout_body};
 pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};

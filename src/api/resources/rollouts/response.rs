@@ -1,16 +1,19 @@
-//! The API representation of rollouts.
+//! The API representation of rollouts and their plans.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::group_version;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{
-    ChangeWindow, GateAction, Gates, Rollout, RolloutFailure, RolloutPlan, RolloutState, StageState,
+    ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutPlan, RolloutState, StageState,
+    StagedPlan,
 };
-use ampora_rest::rollout_plans::{OnGate, RolloutGates, RolloutWindow, Weekday};
-use ampora_rest::rollouts::{self as rest, Rollout};
+use ampora_rest::rollout_plans::{GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
+use ampora_rest::rollouts as rest;
 use ampora_rollouts::phase;
+use ampora_rollouts::schedule::Schedule;
 use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
@@ -21,23 +24,24 @@ use crate::http::backend::Now;
 const OTHER_MESSAGES: &str = "other messages";
 
 /// Builds the representation of a rollout at the time `now`.
-pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> Rollout {
-    let counts = record.counts;
+pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::Rollout {
+    let record = &*with_current_schedule(record, now);
+    let counts = record.progress.counts;
     let (reason, until) = explain_state(fleet, record, now);
     let plan = record.staged_plan();
-    let mut failures: Vec<_> = record.failures.iter().collect();
-    failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
-    Rollout {
+    rest::Rollout {
         applied_index: None,
         counts: rest::RolloutCounts {
             agents: counts.agents,
             confirmed: counts.confirmed,
             failed: counts.failed,
             silent: counts.silent,
+            stranded: counts.stranded,
             unhealthy: counts.unhealthy,
         },
+        effect: None,
         ended_at: (!record.is_open()).then(|| rfc3339(record.changed_at)),
-        failures: failures.into_iter().map(failure_body).collect(),
+        failures: record.progress.failures.iter().map(failure_body).collect(),
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
@@ -47,22 +51,53 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> Rollout
             RolloutPlan::Staged(_) => rest::RolloutPlan::Staged,
         },
         reason: Some(reason).filter(|reason| !reason.is_empty()),
-        stages: stages::of(record, fleet.rollout_rules(), future_wall_time(phase::soaks_until(record), now)),
+        stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage: record.stages.len().checked_sub(1),
         gates: plan.map(|plan| gates_body(plan.gates)),
-        on_gate: plan.map(|plan| match plan.on_gate {
-            GateAction::RollBack => OnGate::Rollback,
-            GateAction::Pause => OnGate::Pause,
-        }),
+        on_gate: plan.map(|plan| on_gate_body(plan.on_gate)),
         gate: record.gate.map(|gate| gate.as_str().into()),
         window: plan.and_then(|plan| plan.window.as_ref()).map(window_body),
         start_at: plan.and_then(|plan| plan.start_at).map(rfc3339),
         started_at: rfc3339(record.started_at),
         started_by: Arc::clone(&record.started_by),
-        state: phase::state(fleet, record),
+        state: phase::state(record),
         to: group_version(&record.to),
         until: until.map(rfc3339),
         region: None,
+    }
+}
+
+/// Evaluates the schedule of a rollout that has not begun. Its record is held until the planner has done so.
+fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
+    match record.staged_plan().filter(|_| record.stages.is_empty() && record.held_until.is_some()) {
+        Some(plan) => {
+            Cow::Owned(Rollout { held_until: Schedule::of(plan, now.wall_time).held_until(), ..record.clone() })
+        }
+        None => Cow::Borrowed(record),
+    }
+}
+
+/// Returns a standing plan as an operator would write it, without defaults. Its selectors are not redacted.
+pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
+    let stages = plan.stages.iter().map(|stage| NewStage {
+        name: stage.name.clone(),
+        selector: stage.selector().map(|selector| selector.source.to_string()),
+        percent: stage.percent(),
+        soak_seconds: Some(stage.soak_seconds).filter(|seconds| *seconds > 0),
+        advance: stage.is_manual.then_some(StageAdvance::Manual),
+    });
+    GroupPlan {
+        stages: stages.collect(),
+        gates: (plan.gates != Gates::default()).then(|| gates_body(plan.gates)),
+        on_gate: (plan.on_gate != GateAction::default()).then(|| on_gate_body(plan.on_gate)),
+        window: plan.window.as_ref().map(window_body),
+    }
+}
+
+fn on_gate_body(action: GateAction) -> OnGate {
+    match action {
+        GateAction::RollBack => OnGate::Rollback,
+        GateAction::Pause => OnGate::Pause,
     }
 }
 
@@ -107,30 +142,37 @@ fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime>
 /// that there is none.
 fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<WallTime>) {
     if record.state != RolloutState::Running {
-        let reason = redact::text(&record.reason);
-        if record.state == RolloutState::RolledBack && record.from.is_none() {
-            let confirmed_count = record.counts.confirmed;
-            return (
-                format!(
-                    "{reason}; there is no earlier version, so agents keep this one ({confirmed_count} confirmed it)"
-                ),
-                None,
-            );
-        }
-        return (reason.into_owned(), None);
+        let stranded = match record.progress.counts.stranded {
+            0 => String::new(),
+            1 => "1 agent could not return and keeps the version".to_owned(),
+            agents => format!("{agents} agents could not return and keep the version"),
+        };
+        let parts = [redact::text(&record.reason).into_owned(), stranded];
+        return (parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; "), None);
     }
-    let current_stage = record.stages.last().map(|stage| (stage.state, stage.counts));
-    let (reason, until) = match (current_stage, record.held_until) {
-        (Some((StageState::Waiting, _)), _) => ("the stage waits for an operator to advance", None),
-        (Some(_), Some(until)) => ("the change window is closed", Some(until)),
+    let (reason, until) = match (record.stages.last().map(|stage| stage.state), record.held_until) {
+        (Some(StageState::Waiting), _) => ("the stage waits for an operator to advance", None),
+        (Some(_), Some(until)) if record.settled_at.is_none() => ("the change window is closed", Some(until)),
         (None, Some(until)) => ("", Some(until)),
-        (Some((StageState::Running, counts)), None) if counts.agents == 0 => {
-            ("no agent of the stage is connected", None)
-        }
-        (_, None) => {
-            let until = phase::soaks_until(record).or_else(|| phase::watched_until(fleet, record));
-            ("", future_wall_time(until, now))
+        _ => {
+            let until = phase::watched_until(record, fleet.rollout_rules()).or_else(|| phase::soaks_until(record));
+            let reason = record.progress.obstacle.map_or("", |obstacle| explain_obstacle(record, obstacle));
+            (reason, future_wall_time(until, now))
         }
     };
     (reason.to_owned(), until)
+}
+
+fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
+    let is_in_stage = record.staged_plan().is_some() && record.settled_at.is_none();
+    match obstacle {
+        Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
+        Obstacle::NoAgent => "no agent that can run the version is connected",
+        Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
+        Obstacle::NoWorkingAgent => "no agent runs the version in good health",
+        Obstacle::Outnumbered => {
+            "the agents that work do not outnumber those that failed, are unhealthy, stale or lost"
+        }
+        Obstacle::GateAtRisk => "a gate reaches its limit unless unhealthy or lost agents recover",
+    }
 }

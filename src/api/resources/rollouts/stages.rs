@@ -2,17 +2,16 @@
 
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::rollouts::preview::{selector_text, stage_advance};
-use ampora_raft::fleet::GateReading;
-use ampora_raft::records::{Gate, Gates, OpenedStage, Rollout, RolloutRules, RolloutState, StageState};
+use ampora_raft::records::{Gate, Rollout, StageProgress, StageState};
 use ampora_rest::rollouts::{self as rest, GateValue, RolloutStage, StageGates};
 use ampora_time::WallTime;
 
 /// Returns all planned stages. `soaks_until` is the wall time at which the current stage's soak time ends.
-pub(super) fn of(record: &Rollout, rules: RolloutRules, soaks_until: Option<WallTime>) -> Vec<RolloutStage> {
+pub(super) fn of(record: &Rollout, soaks_until: Option<WallTime>) -> Vec<RolloutStage> {
     let Some(plan) = record.staged_plan() else {
         return Vec::new();
     };
-    let has_stopped = !matches!(record.state, RolloutState::Running | RolloutState::Paused);
+    let has_stopped = !record.is_active();
     let stages = plan.stages.iter().enumerate().map(|(index, stage)| {
         let opened = record.stages.get(index);
         let (state, closed_at, until) = match opened.map(|opened| opened.state) {
@@ -23,7 +22,8 @@ pub(super) fn of(record: &Rollout, rules: RolloutRules, soaks_until: Option<Wall
             Some(StageState::Soaking { .. }) => (rest::StageState::Soaking, None, soaks_until),
             Some(StageState::Waiting) => (rest::StageState::Waiting, None, None),
         };
-        let counts = opened.map(|opened| opened.counts).unwrap_or_default();
+        let progress = record.progress.stages.get(index);
+        let counts = progress.map(|progress| progress.counts).unwrap_or_default();
         RolloutStage {
             advance: stage_advance(stage),
             name: stage.name.clone(),
@@ -39,17 +39,14 @@ pub(super) fn of(record: &Rollout, rules: RolloutRules, soaks_until: Option<Wall
             failed: counts.failed,
             unhealthy: counts.unhealthy,
             silent: counts.silent,
-            gates: record.stages.get(..=index).map(|stages| stage_gates(plan.gates, stages, rules)),
+            gates: progress.filter(|_| opened.is_some()).map(stage_gates),
         }
     });
     stages.collect()
 }
 
-fn stage_gates(gates: Gates, stages: &[OpenedStage], rules: RolloutRules) -> StageGates {
-    let gate_value = |gate| {
-        let GateReading { count, limit } = GateReading::of(gate, gates, stages, rules);
-        GateValue { count, limit }
-    };
+fn stage_gates(progress: &StageProgress) -> StageGates {
+    let gate_value = |gate| GateValue { count: progress.counted.get(gate), limit: progress.limits.get(gate) };
     StageGates {
         disconnected: gate_value(Gate::Disconnected),
         failed: gate_value(Gate::Failed),

@@ -7,7 +7,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{Rollout, RolloutState};
+use ampora_raft::records::{Group, Rollout, RolloutState};
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_time::WallTime;
 use ampora_view::redact;
@@ -47,7 +47,7 @@ pub(super) fn concerns(
         let since = now.wall_time - overdue.as_secs() * 1000;
         warning(ConcernCode::BackupOverdue, "The scheduled backup is overdue".to_owned(), since)
     });
-    let quarantines = fleet.rollouts().filter_map(|rollout| of_quarantine(fleet, rollout));
+    let quarantines = fleet.groups(None).filter_map(|group| of_quarantine(fleet, group));
     let pauses = fleet.open_rollouts().filter_map(|rollout| of_paused_rollout(rollout));
     let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
     let candidates = no_quorum
@@ -80,15 +80,19 @@ fn warning(code: ConcernCode, text: String, since: WallTime) -> Concern {
     }
 }
 
-/// Returns a concern if the next version of the rollout's group is quarantined.
-fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Concern> {
-    let next = fleet.group(&rollout.group)?.assignment.as_ref()?.next.as_ref()?;
-    let quarantine = rollout.quarantined.iter().find(|quarantine| quarantine.version.hash == next.hash)?;
-    let text = format!("{}@{} is quarantined in {}", next.configuration, next.version, rollout.group);
+/// Returns a concern if the version that is assigned to the group is quarantined.
+fn of_quarantine(fleet: &Fleet, group: &Group) -> Option<Concern> {
+    let (assigned, quarantine) = (group.assigned.as_ref()?, fleet.assigned_quarantine(group)?);
+    let text = format!("{}@{} is quarantined in {}", assigned.configuration, assigned.version, group.name);
+    // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
+    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == assigned.id && rollout.gate.is_some();
+    let own = fleet.rollouts(None).filter(is_cause).find(|rollout| rollout.group == group.name);
+    let cause = own.or_else(|| fleet.rollouts(None).find(is_cause));
     Some(Concern {
-        message: Some(redact::text(quarantine.message()).into()),
+        message: Some(redact::shared(&quarantine.message)),
         agents: quarantine.failures as usize,
-        groups: vec![Arc::clone(&rollout.group)],
+        groups: vec![Arc::clone(&group.name)],
+        filter: cause.filter(|it| it.progress.counts.hurt() > 0).map(|it| format!("failed_in={}", it.id)),
         ..warning(ConcernCode::Quarantined, text, quarantine.since)
     })
 }
@@ -113,6 +117,16 @@ fn of_agents(problem: SharedProblem) -> Concern {
         ProblemKind::Diverged => {
             (ConcernCode::Diverged, "lacks pipelines of its configuration", "lack pipelines of their configuration")
         }
+        ProblemKind::Held => (
+            ConcernCode::Held,
+            "keeps its configuration until a rollout is started",
+            "keep their configuration until a rollout is started",
+        ),
+        ProblemKind::Stranded => (
+            ConcernCode::Stranded,
+            "keeps a withdrawn version and has no way back",
+            "keep a withdrawn version and have no way back",
+        ),
         ProblemKind::NoCapability => {
             (ConcernCode::NoCapability, "does not accept remote configuration", "do not accept remote configuration")
         }
