@@ -35,7 +35,7 @@ const LISTED_MAX: usize = 200;
 /// The maximum number of notes.
 const NOTES_MAX: usize = 20;
 /// The maximum number of effective configurations of bridges that are read.
-const REPORTS_MAX: usize = 16;
+const REPORTS_MAX: usize = 8;
 /// The timeout for reading one of them, which may be on another node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -190,10 +190,11 @@ impl<'a> Reader<'a> {
                 continue;
             }
             let Some(kept) = self.template(to).await else { continue };
-            let present = match switch.from.and_then(|from| self.release(from)) {
-                Some(from) => self.template(from).await.iter().flatten().map(|file| file.name.clone()).collect(),
-                None => self.reported_collectors(switch, &mut reports_left).await,
-            };
+            // A bridge also deletes the managed collectors that someone else has created.
+            let mut present = self.reported_collectors(switch, &mut reports_left).await;
+            if let Some(from) = switch.from.and_then(|from| self.release(from)) {
+                present.extend(self.template(from).await.iter().flatten().map(|file| file.name.clone()));
+            }
             let kept: BTreeSet<_> = kept.iter().map(|file| &file.name).collect();
             let left_out = present.iter().filter(|name| bridge::is_resource_name(name) && !kept.contains(name));
             deleted.extend(left_out.map(|name| Arc::from(redact::text(name))));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{Admission, AgentRecord, ReleaseReason, ReleaseRef, RolloutState, Session};
+use ampora_raft::records::{Admission, AgentRecord, ReleaseReason, ReleaseRef, RolloutState, Session, Trial};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::{FleetTime, WallTime};
 
@@ -144,9 +144,15 @@ pub fn config_error(record: &AgentRecord, has_failed: bool) -> &Arc<str> {
 /// no other rollout is on its way.
 pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bool {
     let trial = record.trial().filter(|trial| record.course.release == Some(trial.release));
+    let keeps_withdrawn = |trial: &Trial| {
+        fleet.rollout_of(trial).filter(|rollout| rollout.is_withdrawn()).is_some_and(|rollout| {
+            // An agent that has failed may have refused the release, or gone back by itself.
+            trial.failure.is_none() || record.running_hash().is_none_or(|hash| hash == rollout.to.hash)
+        })
+    };
     let open = || desired.group.as_ref().and_then(|group| fleet.open_rollout(&group.name));
     desired.version.is_none()
         && !record.course.is_unverified
-        && trial.and_then(|trial| fleet.rollout_of(trial)).is_some_and(|rollout| rollout.is_withdrawn())
+        && trial.is_some_and(keeps_withdrawn)
         && open().is_none_or(|open| !open.is_active())
 }
