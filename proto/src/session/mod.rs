@@ -129,6 +129,7 @@ impl Session {
         let Incoming { uid, mut message, digest } = incoming;
         let mut events = Vec::new();
         self.uid = uid;
+        let is_new_connection = self.connection != Some(context.connection);
         let reconnected = self.attach(context);
 
         let has_description = message.agent_description.is_some();
@@ -158,6 +159,11 @@ impl Session {
             if let Some(instructions) = &mut self.instructions {
                 instructions.confirm_written_restarts();
             }
+        }
+
+        if let Some(status) = &mut message.remote_config_status {
+            let may_repeat = has_description || is_new_connection || step != SequenceStep::Next;
+            self.offers.attribute_failure(status, may_repeat);
         }
 
         let instance_uid = std::mem::take(&mut message.instance_uid);

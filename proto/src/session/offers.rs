@@ -21,6 +21,8 @@
 //!
 //! For an agent that does not report its configuration status, the written hash counts as the reported one (C-124).
 
+mod attribution;
+
 use ampora_time::BootTime;
 
 use super::{StoredState, Transport};
@@ -132,6 +134,8 @@ struct LastOffer {
     restarted: bool,
     /// The agent reported that it no longer uses the offered configuration.
     superseded: bool,
+    /// The result of the previous offer, which had another hash, was unknown when this one was made.
+    follows_open_offer: bool,
 }
 
 /// The desired, reported and offered configurations of an agent.
@@ -390,7 +394,8 @@ impl OfferState {
         {
             failure.recovery = Recovery::Retried;
         }
-        self.offered = Some(LastOffer { tries, ..LastOffer::new(hash, now) });
+        let follows_open_offer = self.follows_open_offer(hash);
+        self.offered = Some(LastOffer { tries, follows_open_offer, ..LastOffer::new(hash, now) });
         Some(hash)
     }
 
@@ -417,6 +422,7 @@ impl LastOffer {
             reconnected: false,
             restarted: false,
             superseded: false,
+            follows_open_offer: false,
         }
     }
 

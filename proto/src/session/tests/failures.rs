@@ -164,3 +164,87 @@ fn a_recovery_is_detected_by_the_next_session() {
     test.advance(RECOVERED_AFTER_MS);
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
 }
+
+/// Sends a message with a FAILED status that has no hash. Returns the hash in the report.
+fn fail_without_hash(test: &mut TestSession, sent: AgentMessage) -> Vec<u8> {
+    test.reply_to(sent.status(&[], FAILED));
+    test.report.take().unwrap().remote_config_status.unwrap().last_remote_config_hash.to_vec()
+}
+
+#[test]
+fn a_failure_without_a_hash_belongs_to_the_offer_that_awaits_its_result() {
+    // The full state is the first to report the failure if an earlier message was lost.
+    for sent in [heartbeat(2), full_report(2), full_report(7)] {
+        for progress in [heartbeat(1), heartbeat(1).status(&A, APPLYING), heartbeat(1).status(&[], APPLYING)] {
+            let mut test = TestSession::with_desired(A);
+            assert_eq!(test.next_unsolicited(), Some(offer(A)));
+            test.reply_to(progress);
+            assert_eq!(fail_without_hash(&mut test, sent.clone()), A);
+            test.advance(OFFER_RETRY_MAX_MS);
+            assert_eq!(test.next_unsolicited(), None, "a failed configuration is not offered again");
+        }
+    }
+}
+
+#[test]
+fn a_failure_without_a_hash_belongs_to_no_offer_that_is_unwritten_or_applied() {
+    let mut test = TestSession::with_desired(A);
+    test.confirms_writes = false;
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    assert!(fail_without_hash(&mut test, heartbeat(1)).is_empty());
+
+    let mut test = TestSession::with_desired(A);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    test.reply_to(heartbeat(1).status(&A, APPLIED));
+    assert!(fail_without_hash(&mut test, heartbeat(2)).is_empty());
+}
+
+#[test]
+fn a_repeated_failure_without_a_hash_stays_with_its_offer() {
+    for (reconnects, sent) in
+        [(false, full_report(2)), (false, heartbeat(5)), (true, heartbeat(2)), (true, full_report(0))]
+    {
+        let mut test = TestSession::with_desired(A);
+        assert_eq!(test.next_unsolicited(), Some(offer(A)));
+        assert_eq!(fail_without_hash(&mut test, heartbeat(1)), A);
+        test.session.set_desired(Some(B));
+        assert_eq!(test.next_unsolicited(), Some(offer(B)));
+        if reconnects {
+            test.reconnect();
+        }
+        let next = sent.0.sequence_num + 1;
+        assert_eq!(fail_without_hash(&mut test, sent), A);
+        assert_eq!(fail_without_hash(&mut test, heartbeat(next)), B, "a new failure counts");
+    }
+}
+
+#[test]
+fn a_repeated_failure_without_a_hash_stays_with_its_offer_in_the_next_session() {
+    for sent_hash in [A, B] {
+        let mut test = TestSession::from_stored(&StoredState {
+            known: true,
+            last_sequence: Some(4),
+            capabilities: CAPABILITIES,
+            has_description: true,
+            reported_hash: Some(Bytes::copy_from_slice(&A)),
+            status: FAILED,
+            failed_hash: Some(A),
+            sent_hash: Some(sent_hash),
+            ..StoredState::default()
+        });
+        test.session.set_desired(Some(sent_hash));
+        assert_eq!(fail_without_hash(&mut test, heartbeat(5)), A);
+    }
+}
+
+#[test]
+fn a_failure_in_a_full_state_gets_no_hash_if_either_of_two_offers_may_have_caused_it() {
+    let mut test = TestSession::with_desired(A);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    test.session.set_desired(Some(B));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
+    assert!(fail_without_hash(&mut test, full_report(2)).is_empty());
+    test.advance(OFFER_RETRY_FIRST_MS);
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
+    assert_eq!(fail_without_hash(&mut test, heartbeat(3)), B);
+}

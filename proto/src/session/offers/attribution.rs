@@ -1,0 +1,41 @@
+//! Finds the configuration that an agent means if it reports FAILED without a hash.
+//!
+//! The specification requires the hash, but some clients omit it. The session fills it in, so that the rest of the
+//! system sees an ordinary failure.
+
+use bytes::Bytes;
+
+use super::{LastOffer, OfferState, ReportedHash};
+use crate::wire;
+
+impl OfferState {
+    /// Fills in the hash of a FAILED status that has none, unless the failed configuration is unknown.
+    ///
+    /// The failure belongs to the offer that awaits its result. If the message `may_repeat` an earlier status, this
+    /// holds only if no earlier offer can have caused the failure. A repeated failure keeps the hash that it was given.
+    pub(in crate::session) fn attribute_failure(&self, status: &mut wire::RemoteConfigStatus, may_repeat: bool) {
+        if status.status() != wire::RemoteConfigStatuses::Failed || !status.last_remote_config_hash.is_empty() {
+            return;
+        }
+        let open_offer = self.offered.filter(|offered| self.awaits_result(offered));
+        let cause = open_offer.filter(|offered| !(may_repeat && (self.reported_failed || offered.follows_open_offer)));
+        let hash = match (cause, self.reported) {
+            (Some(offered), _) => offered.hash,
+            (None, ReportedHash::Hash(hash)) if self.reported_failed => hash,
+            (None, _) => return,
+        };
+        status.last_remote_config_hash = Bytes::copy_from_slice(&hash);
+    }
+
+    /// Whether an offer of `hash` would follow an offer of another configuration whose result may still arrive.
+    pub(super) fn follows_open_offer(&self, hash: [u8; 32]) -> bool {
+        self.offered
+            .is_some_and(|last| if last.hash == hash { last.follows_open_offer } else { self.awaits_result(&last) })
+    }
+
+    /// Whether the offer was written, and the agent has reported neither APPLIED nor FAILED for it.
+    fn awaits_result(&self, offered: &LastOffer) -> bool {
+        let is_reported = self.reported == ReportedHash::Hash(offered.hash);
+        offered.written && if is_reported { self.reported_applying } else { !offered.answered }
+    }
+}
