@@ -14,6 +14,7 @@
 //! - A *fingerprint* is a hash of an agent's description. Many messages have no description, and so no fingerprint.
 //! - A message *breaks the sequence* if its sequence number is not one more than that of the previous message.
 //! - *Recently* means within the last 60 s ([`CONTEST_MS`]).
+//! - A *probe* asks another node whether its agent has answered a ping that was sent after a takeover.
 //! - A uid is *contested* if a displaced agent has recently shown a sign of life.
 //!
 //! # Rules
@@ -33,23 +34,30 @@
 //!    back (`Keep`).
 //! 5. A message on the connection of a displaced agent is a sign of life. A poll only counts as one if the agent was
 //!    displaced recently.
+//!    - If the holder is on another node, an agent on a WebSocket gives way in two cases: it had itself taken the uid
+//!      from another connection, or it has already taken the uid back from other nodes three times. Its first sign of
+//!      life starts a probe (`Probe`). It then gets a uid of its own if the holder is alive (`NewUid`), and otherwise
+//!      gets the uid back (`Keep`).
 //!    - If the fingerprints of that agent and the holder are known and differ, the agent gets the uid back (`Keep`).
 //!    - Otherwise, a message within 1 s of the takeover ([`GRACE_MS`]) is ignored (`Bystander`), because it may have
 //!      been in transit.
 //!    - After that second, the first message is ignored too, but makes the uid contested. If another one follows within
 //!      60 s, the agent gets the uid back (`Keep`).
-//!    - If the holder is on another node, an agent on a WebSocket gets `NewUid` instead of `Keep` in two cases: it had
-//!      itself taken the uid from another agent, or it has already taken the uid back from other nodes three times.
 //! 6. While the uid is contested, a message on any other connection is ignored (`Bystander`) if the last takeover was
 //!    less than 5 s ago ([`TAKEOVER_MS`]).
 //! 7. Otherwise the sender takes the uid over (`TakeOver`). Usually the agent has reconnected, and its old connection
 //!    may be half-open (C-272).
+//!
+//! Rules 4 and 5 apply to a displaced socket only after it has answered a ping that was sent after the takeover. Until
+//! then, its messages may be old ones that arrive late, and are ignored (`Bystander`). If a message does not continue
+//! the sequence of that socket, a gateway has moved the agent back, and the socket counts as a new connection.
 //!
 //! Rules 4 to 6 do not apply to a takeover by another node, because the replicated log has already decided it.
 //!
 //! A pong on a displaced agent's socket counts as a message without a description, if the socket carries only this
 //! agent. Silence on an old socket never causes an agent to lose its uid.
 
+mod contest;
 mod holder;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,6 +59,8 @@ pub struct ConnectionState {
     pub conflict: Option<Box<UidConflict>>,
     /// Boot time of the last message, or the end of a retry delay; see [`Self::silent_since`].
     pub last_seen: BootTime,
+    /// The [`proven_at`](ampora_proto::identity::Sender::proven_at) of the agent's last message or pong.
+    pub proven_at: BootTime,
     /// Wall time of the last message, for display.
     pub seen_at: WallTime,
     /// The connection on which the last message arrived.
@@ -126,6 +128,7 @@ impl Agent {
                 transport,
                 conflict: None,
                 last_seen: BootTime::ZERO,
+                proven_at: BootTime::ZERO,
                 seen_at: WallTime::ZERO,
                 last_connection: POLLS,
                 intervals: Intervals::default(),

@@ -3,8 +3,8 @@
 //!
 //! A claim is a compare-and-set on the session's *fence*, a number that grows with each new owner. If two nodes claim
 //! an agent, the later connection wins, provided that it is still alive: after a conflict, a node pings its socket
-//! before it retries. A node that loses a session stops serving the agent but leaves the socket open: any further
-//! traffic on that socket shows that two agents share the uid.
+//! before it retries. A node that loses a session stops serving the agent but leaves the socket open, because
+//! another agent with the same uid may be using it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use ampora_raft::outcome::OpOutcome;
 use ampora_raft::records::{AgentUpdate, Session, Transport};
 use futures_util::future::join_all;
 
-use super::agent::{Agent, ConnectionState};
-use super::ownership::{Grant, OwnershipEvent, SessionEnd, Takeover};
+use super::agent::Agent;
+use super::ownership::{Grant, OwnershipEvent, SessionEnd};
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{capacity, transitions};
@@ -143,9 +143,9 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
             Ok(OpOutcome::Granted { fence, created, .. }) => {
                 count_claim("granted");
                 capacity::warn_if_nearly_full(server, uid);
-                if let Some(owner) = owner {
+                if owner.is_some() {
                     let now = server.clock.boot_time();
-                    server.takeovers.record(uid, owner.node, now);
+                    server.takeovers.record(uid, now);
                     agent.with(|state| state.holder.record_remote_takeover(now));
                 }
                 let reported = claim.first_report.is_some();
@@ -213,24 +213,13 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
     let mut state = agent.lock();
     let event = if server.recorded_fence(uid) == Some(grant.fence) {
         OwnershipEvent::Granted(grant)
-    } else if let Some(takeover) = classify_takeover(server, uid, &state) {
-        OwnershipEvent::ClaimOvertaken(takeover)
+    } else if server.owned_elsewhere(uid).is_some() {
+        OwnershipEvent::ClaimOvertaken
     } else {
         return false;
     };
     transitions::apply(server, uid, &mut state, event);
     true
-}
-
-/// Returns the kind of takeover by which another node acquired the agent, or `None` if no other node owns it.
-fn classify_takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> Option<Takeover> {
-    let owner = server.owned_elsewhere(uid)?.node;
-    let now = server.clock.boot_time();
-    if server.takeovers.was_taken_from(uid, owner, now) && !state.holder.has_reclaimed() {
-        Some(Takeover::TakenBack)
-    } else {
-        Some(Takeover::Moved)
-    }
 }
 
 /// Handles the loss of the session that this node held under `fence`.
@@ -243,8 +232,8 @@ pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) 
         return;
     };
     let must_claim = agent.with(|state| {
-        let end = match classify_takeover(server, uid, state) {
-            Some(takeover) => SessionEnd::Taken(takeover),
+        let end = match server.owned_elsewhere(uid) {
+            Some(_) => SessionEnd::Taken,
             None if server.consensus.view().fleet.agent_record(uid).is_some() => SessionEnd::Vacant,
             None => SessionEnd::Forgotten,
         };
@@ -274,8 +263,9 @@ pub(super) async fn reclaim_all(server: Arc<AgentServer>) {
         let mut claims = Vec::new();
         for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
             let must_claim = agent.with(|state| {
-                let event = classify_takeover(&server, agent.uid, state)
-                    .map_or(OwnershipEvent::ClaimWanted, OwnershipEvent::OwnedElsewhere);
+                let event = server
+                    .owned_elsewhere(agent.uid)
+                    .map_or(OwnershipEvent::ClaimWanted, |_| OwnershipEvent::OwnedElsewhere);
                 transitions::apply(&server, agent.uid, state, event)
             });
             if must_claim {

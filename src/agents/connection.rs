@@ -18,6 +18,7 @@ use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::records::ReleaseReason;
+use ampora_time::BootTime;
 use bytes::Bytes;
 use http::HeaderMap;
 
@@ -333,8 +334,8 @@ impl AgentConnection for AgentSocket {
         }
     }
 
-    fn on_pong(&mut self) {
-        self.wake.record_pong(self.server.clock.boot_time());
+    fn on_pong(&mut self, pinged_at: Option<BootTime>) {
+        self.wake.record_pong(pinged_at, self.server.clock.boot_time());
         // A gateway answers pings itself, so its pong does not show that its only agent is alive.
         if self.agents.len() == 1
             && self.gateway.is_none()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::telemetry::names;
-use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers};
+use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers, ProbeResult};
 use ampora_opamp::ClientInfo;
 use ampora_proto::frame;
 use ampora_raft::ids::{InstanceUid, NodeId};
@@ -53,6 +53,18 @@ pub trait RemoteNodes: Send + Sync + 'static {
         uids: Vec<InstanceUid>,
         timeout: Duration,
     ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>>;
+
+    /// Asks a node whether one of its agents has proven to be alive in the last `within_ms`.
+    ///
+    /// # Errors
+    /// Fails if the node does not answer in time.
+    fn probe(
+        &self,
+        node: NodeId,
+        uid: InstanceUid,
+        within_ms: u64,
+        timeout: Duration,
+    ) -> BoxFuture<'_, io::Result<ProbeResult>>;
 }
 
 impl RemoteNodes for Peers {
@@ -72,6 +84,16 @@ impl RemoteNodes for Peers {
         timeout: Duration,
     ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
         Box::pin(Peers::last_seen(self, node, uids, timeout))
+    }
+
+    fn probe(
+        &self,
+        node: NodeId,
+        uid: InstanceUid,
+        within_ms: u64,
+        timeout: Duration,
+    ) -> BoxFuture<'_, io::Result<ProbeResult>> {
+        Box::pin(Peers::probe(self, node, uid, within_ms, timeout))
     }
 }
 

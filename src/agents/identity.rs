@@ -23,7 +23,7 @@ use super::convert::LargeParts;
 use super::ownership::OwnershipEvent;
 use super::server::AgentServer;
 use super::source::MessageSource;
-use super::{claims, enrollment, shared_uid, transitions};
+use super::{claims, enrollment, probe, shared_uid, transitions};
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
 const REQUEST_INSTANCE_UID: u64 = 0x1;
@@ -83,7 +83,7 @@ pub(super) fn identify(server: &AgentServer, source: &MessageSource, incoming: I
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
 pub(super) fn route(
-    server: &AgentServer,
+    server: &Arc<AgentServer>,
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: &Arrival,
@@ -103,6 +103,7 @@ pub(super) fn route(
         fingerprint: arrival.fingerprint,
         sequence: message.sequence_num,
         previous: state.session.last_sequence(),
+        proven_at: source.proven_at(now),
     };
     match state.holder.message(sender, now) {
         Verdict::Serve | Verdict::TakeOver { .. } => {
@@ -116,12 +117,20 @@ pub(super) fn route(
         }
         Verdict::Keep { newcomer, fingerprint } => restore_holder(server, uid, state, source, newcomer, fingerprint),
         Verdict::Bystander | Verdict::NewUid { .. } if has_new_uid => {}
-        Verdict::Bystander => return MessageRoute::Bystander,
+        Verdict::Bystander => {
+            source.ping();
+            return MessageRoute::Bystander;
+        }
+        Verdict::Probe { since } => {
+            probe::start(server, source, uid, since);
+            return MessageRoute::Bystander;
+        }
         Verdict::NewUid { fingerprint } => {
             let new = issue_uid(server, uid, state, sender.connection, fingerprint);
             return MessageRoute::Redirect(new);
         }
     }
+    state.proven_at = sender.proven_at;
     MessageRoute::Serve
 }
 
@@ -131,12 +140,19 @@ pub(super) fn route(
 pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
     let now = server.clock.boot_time();
     let verdict = agent.with(|state| {
-        let verdict = state.holder.pong(source.connection(), now);
+        let proven_at = source.proven_at(now);
+        let verdict = state.holder.pong(source.connection(), proven_at, now);
         if let Some(Verdict::Keep { newcomer, fingerprint }) = verdict {
             restore_holder(server, agent.uid, state, source, newcomer, fingerprint);
         }
+        if state.ownership.uses(source.connection()) {
+            state.proven_at = proven_at;
+        }
         verdict
     });
+    if let Some(Verdict::Probe { since }) = verdict {
+        probe::start(server, source, agent.uid, since);
+    }
     if let Some(Verdict::Keep { newcomer, .. }) = verdict {
         // There is no message to reply to, so the full state is requested in a message of its own.
         server.deferred_full_states.lock().insert(agent.uid);
@@ -168,7 +184,7 @@ fn replacement_uid(
 }
 
 /// Issues a new uid to an agent that may not use `old`.
-pub(super) fn issue_uid(
+fn issue_uid(
     server: &AgentServer,
     old: InstanceUid,
     state: &mut ConnectionState,

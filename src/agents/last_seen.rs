@@ -101,7 +101,7 @@ mod tests {
             nodes.freeze_clock();
             nodes.advance(3 * server.settings.heartbeat_window_ms);
             for (client, is_dead) in [(beating, true), (quiet, false)] {
-                client.wake.record_pong(server.clock.boot_time());
+                client.wake.record_pong(None, server.clock.boot_time());
                 let presence = server.presence(client.uid).unwrap();
                 assert_eq!((presence.expects_heartbeats, presence.silent_ms > 0), (is_dead, is_dead));
                 let agent = server.registry.get(client.uid).unwrap();

@@ -36,6 +36,7 @@ pub mod liveness;
 pub mod offers;
 pub mod outgoing;
 pub mod ownership;
+pub mod probe;
 pub mod reconcile;
 pub mod recorder;
 pub mod registry;

@@ -52,11 +52,11 @@ pub enum OwnershipEvent {
     /// The pending claim was refused or given up.
     ClaimFailed,
     /// The pending claim was granted, but another node has taken the session since.
-    ClaimOvertaken(Takeover),
+    ClaimOvertaken,
     /// A log entry has ended the session that has this fence. It is not necessarily the current session.
     SessionEnded(Fence, SessionEnd),
     /// Another node claimed the agent while this node was considered dead.
-    OwnedElsewhere(Takeover),
+    OwnedElsewhere,
     /// This node was declared dead, which ends all of its sessions.
     EpochEnded,
 }
@@ -72,20 +72,11 @@ pub struct Grant {
     pub reported: bool,
 }
 
-/// The reason why another node now owns the agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Takeover {
-    /// The agent has probably reconnected to that node.
-    Moved,
-    /// That node took back a session that this node had just taken from it, so two agents share the uid.
-    TakenBack,
-}
-
 /// The agent's state in the fleet after its session on this node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEnd {
     /// Another node owns the agent.
-    Taken(Takeover),
+    Taken,
     /// Another node took the session and has since lost or released it, so the agent has no owner.
     Vacant,
     /// The agent's record was deleted.
@@ -111,8 +102,8 @@ pub enum OwnershipAction {
     ConnectionLost(ConnectionKey),
     /// Stop serving the socket, but keep it open: further traffic reveals a duplicate uid.
     Displace,
-    /// Stop serving the connection. An agent on a socket gets a new uid; polls are forwarded to the owner.
-    Dismiss(ConnectionKey),
+    /// Stop serving the agent's polls, which are forwarded to the owner from now on.
+    DismissPolls,
     /// Remove the agent from its socket, so that it reconnects as a new agent.
     Detach,
     /// Drop the reports that wait to be proposed, because they could overwrite newer ones that another node receives.
@@ -189,17 +180,17 @@ impl Ownership {
             }
             Event::Disconnected(connection, reason) => self.disconnect(connection, reason, &mut actions),
             Event::ClaimWanted => self.claim(&mut actions),
-            Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken(_) if !self.is_claiming() => {}
+            Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken if !self.is_claiming() => {}
             Event::Granted(grant) => self.accept_grant(grant, &mut actions),
             Event::ClaimFailed => self.settle_claim(&mut actions),
-            Event::ClaimOvertaken(takeover) => {
+            Event::ClaimOvertaken => {
                 self.settle_claim(&mut actions);
-                self.yield_to_other_node(takeover, &mut actions);
+                self.yield_to_other_node(&mut actions);
             }
             Event::SessionEnded(fence, end) => self.end_session(fence, end, &mut actions),
             // A pending claim detects the other owner itself, and a disconnected agent needs no action.
-            Event::OwnedElsewhere(_) if self.is_claiming() || !self.is_connected() => {}
-            Event::OwnedElsewhere(takeover) => self.yield_to_other_node(takeover, &mut actions),
+            Event::OwnedElsewhere if self.is_claiming() || !self.is_connected() => {}
+            Event::OwnedElsewhere => self.yield_to_other_node(&mut actions),
             Event::EpochEnded => {
                 // A pending claim stays pending, because it is proposed again in the next epoch.
                 // Mutants are deliberate bugs that tests switch on to prove that they detect them.
@@ -277,7 +268,7 @@ impl Ownership {
         self.phase = Phase::Unowned;
         actions.push(Action::RecordEnd(fence, end));
         match end {
-            SessionEnd::Taken(takeover) => self.yield_to_other_node(takeover, actions),
+            SessionEnd::Taken => self.yield_to_other_node(actions),
             SessionEnd::Vacant => {
                 actions.push(Action::RequestFullState);
                 self.claim(actions);
@@ -290,7 +281,7 @@ impl Ownership {
     }
 
     /// Stops serving the agent, because another node owns it.
-    fn yield_to_other_node(&mut self, takeover: Takeover, actions: &mut Vec<Action>) {
+    fn yield_to_other_node(&mut self, actions: &mut Vec<Action>) {
         self.phase = Phase::Unowned;
         actions.extend([
             Action::ResetLastReported,
@@ -298,11 +289,11 @@ impl Ownership {
             Action::RequestFullState,
         ]);
         match self.connection.take() {
-            Some(socket) if socket != POLLS && takeover == Takeover::Moved => {
+            Some(POLLS) => actions.push(Action::DismissPolls),
+            Some(socket) => {
                 self.displaced_socket = Some(socket);
                 actions.push(Action::Displace);
             }
-            Some(connection) => actions.push(Action::Dismiss(connection)),
             None => {}
         }
     }

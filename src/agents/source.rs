@@ -8,6 +8,7 @@ use ampora_base::telemetry::refusals::log_refusal_with;
 use ampora_proto::identity::POLLS;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::records::Transport;
+use ampora_time::BootTime;
 
 use super::wake::SocketWakeup;
 
@@ -56,6 +57,18 @@ impl MessageSource {
     /// Returns the party that is charged for the message.
     pub fn consumer(&self) -> Consumer {
         Consumer::of(self.token.clone(), self.client)
+    }
+
+    /// Asks the socket to send a ping. Does nothing for a poll.
+    pub fn ping(&self) {
+        if let Some(socket) = self.socket() {
+            socket.ping();
+        }
+    }
+
+    /// Returns the [`proven_at`](ampora_proto::identity::Sender::proven_at) of a message or pong that arrives at `now`.
+    pub fn proven_at(&self, now: BootTime) -> BootTime {
+        self.socket().map_or(now, |socket| socket.answered_ping())
     }
 
     /// Returns the transport that the agent uses.

@@ -1,13 +1,11 @@
 //! Remembers the sessions that this node recently took from other live nodes.
 //!
-//! If the previous owner takes a session back within a minute, two agents share the uid, and the
-//! agent on this node gets a new uid. The entries also limit how fast a session can bounce between
-//! nodes.
+//! The entries limit how fast a session can bounce between nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_proto::identity::{CONTEST_MS, TAKEOVER_MS};
-use ampora_raft::ids::{InstanceUid, NodeId};
+use ampora_raft::ids::InstanceUid;
 use ampora_time::BootTime;
 use parking_lot::Mutex;
 
@@ -20,14 +18,14 @@ pub struct Takeovers(Mutex<TakeoverIndex>);
 
 #[derive(Debug, Default)]
 struct TakeoverIndex {
-    /// The boot time of each takeover, and the previous owner.
-    by_uid: BTreeMap<InstanceUid, (BootTime, NodeId)>,
+    /// The boot time of each takeover.
+    by_uid: BTreeMap<InstanceUid, BootTime>,
     by_time: BTreeSet<(BootTime, InstanceUid)>,
 }
 
 impl Takeovers {
-    /// Records that the agent's session was taken from the node `from`.
-    pub fn record(&self, uid: InstanceUid, from: NodeId, now: BootTime) {
+    /// Records that the agent's session was taken from another node.
+    pub fn record(&self, uid: InstanceUid, now: BootTime) {
         let mut takeovers = self.0.lock();
         takeovers.expire(now);
         takeovers.remove(uid);
@@ -36,14 +34,14 @@ impl Takeovers {
         {
             takeovers.remove(oldest);
         }
-        takeovers.by_uid.insert(uid, (now, from));
+        takeovers.by_uid.insert(uid, now);
         takeovers.by_time.insert((now, uid));
     }
 
     /// Returns the time until the session may be taken over again.
     pub fn wait_ms(&self, uid: InstanceUid, now: BootTime) -> u64 {
         let takeovers = self.0.lock();
-        let at = takeovers.by_uid.get(&uid).map(|(at, _)| *at);
+        let at = takeovers.by_uid.get(&uid).copied();
         at.map_or(0, |at| (at + TAKEOVER_MS).ms_since(now))
     }
 
@@ -53,18 +51,11 @@ impl Takeovers {
         takeovers.expire(now);
         takeovers.by_uid.contains_key(&uid)
     }
-
-    /// Whether the session was taken from `node` within the last minute.
-    pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now: BootTime) -> bool {
-        let mut takeovers = self.0.lock();
-        takeovers.expire(now);
-        takeovers.by_uid.get(&uid).is_some_and(|(_, from)| *from == node)
-    }
 }
 
 impl TakeoverIndex {
     fn remove(&mut self, uid: InstanceUid) {
-        if let Some((at, _)) = self.by_uid.remove(&uid) {
+        if let Some(at) = self.by_uid.remove(&uid) {
             self.by_time.remove(&(at, uid));
         }
     }
@@ -87,12 +78,11 @@ mod tests {
         let takeovers = Takeovers::default();
         let uid = InstanceUid::from_u128(1);
         assert_eq!(takeovers.wait_ms(uid, BootTime::ZERO), 0);
-        takeovers.record(uid, NodeId(2), BootTime::from_ms(1_000));
+        takeovers.record(uid, BootTime::from_ms(1_000));
         assert_eq!(takeovers.wait_ms(uid, BootTime::from_ms(3_000)), 3_000);
         assert_eq!(takeovers.wait_ms(uid, BootTime::from_ms(6_000)), 0);
-        assert!(!takeovers.was_taken_from(uid, NodeId(3), BootTime::from_ms(30_000)));
-        assert!(takeovers.was_taken_from(uid, NodeId(2), BootTime::from_ms(60_999)));
-        assert!(!takeovers.was_taken_from(uid, NodeId(2), BootTime::from_ms(61_000)));
+        assert!(takeovers.is_recent(uid, BootTime::from_ms(60_999)));
+        assert!(!takeovers.is_recent(uid, BootTime::from_ms(61_000)));
     }
 
     #[test]
@@ -100,10 +90,10 @@ mod tests {
         let takeovers = Takeovers::default();
         let uid = |n: usize| InstanceUid::from_u128(n as u128 + 1);
         for n in 0..=TAKEOVERS_MAX {
-            takeovers.record(uid(n), NodeId(2), BootTime::from_ms(n as u64 / 10_000));
+            takeovers.record(uid(n), BootTime::from_ms(n as u64 / 10_000));
         }
         assert_eq!(takeovers.0.lock().by_uid.len(), TAKEOVERS_MAX);
         assert_eq!(takeovers.0.lock().by_time.len(), TAKEOVERS_MAX);
-        assert!(!takeovers.was_taken_from(uid(0), NodeId(2), BootTime::from_ms(10)));
+        assert!(!takeovers.is_recent(uid(0), BootTime::from_ms(10)));
     }
 }

@@ -1,6 +1,8 @@
 //! Test support: several agent servers that share one log, in-memory agents, and an adjustable
 //! clock.
 
+pub(crate) mod link;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -40,7 +42,7 @@ use super::liveness::{LeaseRenewer, LocalLiveness};
 use super::server::{AgentServer, AgentSettings, ServerParts};
 use super::source::{Channel, MessageSource};
 use super::wake::{SocketWakeup, Wakeup};
-use super::{batches, delivery, exchange, liveness, reconcile};
+use super::{batches, delivery, exchange, identity, liveness, reconcile};
 
 /// The TTL of liveness leases in tests.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
@@ -403,6 +405,15 @@ impl TestAgent {
             ..Default::default()
         })
         .await
+    }
+
+    /// Waits for a ping, and answers it as an agent that has the socket to itself. Returns whether the agent must use
+    /// another uid.
+    pub(crate) async fn answer_ping(&self) -> bool {
+        until(|| self.was_woken(Wakeup::Ping)).await;
+        let now = self.server.clock.boot_time();
+        self.wake.record_pong(Some(now), now);
+        identity::handle_pong(&self.server, &self.source, &self.server.registry.get(self.uid).unwrap())
     }
 
     /// Consumes the socket's wakeups until the given one is found.

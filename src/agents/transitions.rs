@@ -11,7 +11,7 @@ use ampora_raft::records::ReleaseReason;
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use super::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
 use super::server::AgentServer;
-use super::{delivery, desired, identity, recorder};
+use super::{delivery, desired, recorder};
 
 /// The interval between checks whether a release has been committed.
 const RELEASE_CHECK_MS: u64 = 500;
@@ -54,7 +54,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         }
         Action::RecordEnd(fence, end) => {
             let reason = match end {
-                SessionEnd::Taken(_) | SessionEnd::Vacant => DisconnectReason::Moved,
+                SessionEnd::Taken | SessionEnd::Vacant => DisconnectReason::Moved,
                 SessionEnd::Forgotten => DisconnectReason::Forgotten,
             };
             recorder::record_disconnected(server, uid, state, fence, reason);
@@ -74,13 +74,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             state.holder.message(Sender::on(OTHER_NODE), now);
             state.ping();
         }
-        Action::Dismiss(connection) => {
-            state.holder.connection_gone(connection);
-            if connection != POLLS {
-                identity::issue_uid(server, uid, state, connection, None);
-            }
-            state.ping();
-        }
+        Action::DismissPolls => state.holder.connection_gone(POLLS),
         Action::Detach => {
             if let Some(socket) = &state.socket {
                 socket.detach(uid);

@@ -4,7 +4,7 @@
 //! runs for every message.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use ampora_raft::ids::InstanceUid;
@@ -20,6 +20,8 @@ pub struct SocketWakeup {
     waker: AtomicWaker,
     /// Boot time of the last ping or pong. It is stored once for all agents of the socket.
     last_pong: Mutex<BootTime>,
+    /// See [`Self::answered_ping`]. It is read for every message.
+    answered_ping_ms: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -70,9 +72,15 @@ impl SocketWakeup {
         self.signal(|state| state.revoked = true);
     }
 
-    /// Records a ping or pong from the other end.
-    pub fn record_pong(&self, now: BootTime) {
+    /// Records a ping or pong from the other end. `pinged_at` is the boot time of the ping that it answers, if any.
+    pub fn record_pong(&self, pinged_at: Option<BootTime>, now: BootTime) {
         *self.last_pong.lock() = now;
+        self.answered_ping_ms.fetch_max(pinged_at.map_or(0, BootTime::as_ms), Ordering::Relaxed);
+    }
+
+    /// Returns the boot time at which the last answered ping was sent, or zero if there was none.
+    pub fn answered_ping(&self) -> BootTime {
+        BootTime::from_ms(self.answered_ping_ms.load(Ordering::Relaxed))
     }
 
     /// Returns the boot time of the last ping or pong, or zero if there was none.

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ampora_agents::forward;
 use ampora_agents::server::AgentServer;
+use ampora_agents::{forward, probe};
 use ampora_api::http::backend::ClusterUsage;
 use ampora_cluster::Peering;
 use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
-    MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
+    MemberAddress, NodeUsage, PeerHandler, PeerIdentity, ProbeResult,
 };
 use ampora_cluster::{origin, seeds};
 use ampora_history::reader::HistoryReader;
@@ -266,6 +266,10 @@ impl PeerHandler for PeerService {
             Some(AgentActivity { seen_at: presence.seen_at, silent_ms: presence.silent_ms })
         });
         std::future::ready(seen.collect()).boxed()
+    }
+
+    fn probe(&self, uid: InstanceUid, within_ms: u64) -> ProbeResult {
+        self.server.get().map_or(ProbeResult::Silent, |server| probe::answer(server, uid, within_ms))
     }
 
     fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
+use ampora_time::BootTime;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -175,8 +176,9 @@ pub trait AgentConnection: Send + Sync + 'static {
     /// [`AgentConnection::on_closed`] is called instead.
     fn on_written(&mut self);
 
-    /// Called when a ping or pong arrives.
-    fn on_pong(&mut self);
+    /// Called when a ping or pong arrives. If it answers a ping of this node, `pinged_at` is the boot time at which
+    /// that ping was sent.
+    fn on_pong(&mut self, pinged_at: Option<BootTime>);
 
     /// Called exactly once, when the socket has closed.
     fn on_closed(self, reason: CloseReason) -> impl Future<Output = ()> + Send;

@@ -11,7 +11,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::net::UpgradableStream;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::names;
-use ampora_time::Clock;
+use ampora_time::{BootTime, Clock};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
@@ -217,8 +217,13 @@ where
                 Err(CloseReason::Violation)
             }
             // The answer to a ping is already queued.
-            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
-                self.handler.on_pong();
+            Some(Ok(Message::Ping(_))) => {
+                self.handler.on_pong(None);
+                Ok(())
+            }
+            Some(Ok(Message::Pong(payload))) => {
+                let pinged_at = payload[..].try_into().ok().map(|ms| BootTime::from_ms(u64::from_be_bytes(ms)));
+                self.handler.on_pong(pinged_at.filter(|at| *at <= SystemClock.boot_time()));
                 Ok(())
             }
             Some(Ok(Message::Close(_))) => {
@@ -261,9 +266,10 @@ where
         }
     }
 
+    /// Queues a ping that carries the current time. The pong repeats it, and so tells which ping it answers.
     fn queue_ping(&mut self) {
         let opcode = OpCode::Control(Control::Ping);
-        self.stream.queue_frame(opcode, true, &[]);
+        self.stream.queue_frame(opcode, true, &SystemClock.boot_time().as_ms().to_be_bytes());
     }
 
     /// Checks the timeouts and sends a ping, once per ping interval.

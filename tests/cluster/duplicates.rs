@@ -1,5 +1,5 @@
 //! Tests that the cluster detects two agents that connect to different nodes with the same instance UID, and assigns
-//! one of them a new UID.
+//! one of them a new UID. One agent that moves between nodes keeps its UID.
 
 use ampora_rest::agents::SHOW_AGENT;
 use ampora_test_kit::{Agent, eventually, label};
@@ -26,7 +26,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     second.uid = uid;
     second.connect(cluster[2].opamp_addr);
     second.hello();
-    // if a UID switches connections twice within a minute, the server concludes that two agents share it
+    // the server concludes that two agents share the UID when both sockets answer pings
     eventually("the agents are distinguished", || {
         for agent in [&mut first, &mut second] {
             agent.send_heartbeat();
@@ -59,4 +59,24 @@ fn two_agents_with_one_uid_receive_different_uids() {
     assert_eq!(first.renamed + second.renamed, 1, "exactly one of them receives another UID");
     assert_ne!(first.uid, second.uid);
     assert!([first.uid, second.uid].contains(&uid), "one keeps its uid");
+}
+
+#[test]
+fn an_agent_that_moves_back_and_forth_keeps_its_uid() {
+    let cluster = AMPORA.cluster_of_three(&[]);
+    let mut agent = Agent::connected("moving", cluster[1].opamp_addr);
+    let mut abandoned = Vec::new();
+    for slot in [2, 1, 2] {
+        abandoned.push(agent.abandon_socket_for(cluster[slot].opamp_addr));
+        agent.hello();
+    }
+    let show = SHOW_AGENT.at([&agent.uid.to_string()]);
+    eventually("the last socket is served", || {
+        agent.report_label("arrived");
+        agent.listen();
+        assert_eq!(agent.renamed, 0);
+        cluster[2]
+            .try_call(&show)
+            .is_ok_and(|view| view.owner_node == Some(2) && label(&view, "conf") == Some(&agent.label))
+    });
 }

@@ -35,7 +35,7 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
                         socket.on_written();
                     }
                     // a simulated agent is always responsive: a closed connection is detected by the closed channel
-                    Some(Push::Ping) => socket.on_pong(),
+                    Some(Push::Ping) => socket.on_pong(Some(server.clock.boot_time())),
                     Some(Push::Close { .. }) => break CloseReason::ByUs,
                     None => {}
                 }

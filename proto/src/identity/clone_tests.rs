@@ -45,11 +45,16 @@ impl TestCluster {
             fingerprint: has_description.then_some(agent.fingerprint),
             sequence: agent.sequence,
             previous: self.last_sequence,
+            proven_at: self.now,
         };
         agent.sequence += 1;
         let node = agent.node;
         let verdict = self.holders[node].message(sender, self.now);
         agent.has_own_uid = matches!(verdict, Verdict::NewUid { .. });
+        if matches!(verdict, Verdict::Probe { .. }) {
+            self.holders[node].record_probe(sender.connection, Some(true), self.now);
+            return;
+        }
         if agent.has_own_uid || verdict == Verdict::Bystander {
             return;
         }

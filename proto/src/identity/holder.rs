@@ -5,6 +5,7 @@
 
 use ampora_time::BootTime;
 
+use super::contest::{Contest, Displaced, Newcomer, Probe, REMEMBERED_MAX, Seniority};
 use super::{ALIAS_MS, CONTEST_MS, GRACE_MS, TAKEOVER_MS};
 use crate::session::ConnectionKey;
 
@@ -13,8 +14,6 @@ pub const POLLS: ConnectionKey = ConnectionKey(0);
 /// The connection key that represents any connection to another node.
 pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
 
-/// The maximum number of displaced agents, and of newcomers, per uid. Further clones are detected later.
-const REMEMBERED_MAX: usize = 128;
 /// How many times an agent may take its uid back from other nodes before it gets a new one. Without a limit, two agents
 /// that both appear to be first would take the uid from each other forever.
 const RECLAIMS_MAX: u8 = 3;
@@ -49,8 +48,15 @@ pub enum Verdict {
         /// then redirected to the new uid.
         fingerprint: Option<u64>,
     },
-    /// The sender neither gets the uid nor needs a new one yet. Send a plain reply and ignore the message's content.
+    /// The sender neither gets the uid nor needs a new one yet. Send a plain reply, ignore the message's content, and
+    /// ping the sender's socket.
     Bystander,
+    /// Treat the sender as a bystander. Also find out whether the agent on the other node is alive, and pass the result
+    /// to [`Holder::record_probe`].
+    Probe {
+        /// The time of the takeover. Only an answer to a later ping counts.
+        since: BootTime,
+    },
     /// Give the sender a uid of its own, or the one that it was given before, and process the message under it.
     NewUid {
         /// The fingerprint of the sender's description, if no rival shares it. Messages with this fingerprint are
@@ -70,82 +76,19 @@ pub struct Sender {
     pub sequence: u64,
     /// The sequence number of the previous message that was served under the uid.
     pub previous: Option<u64>,
+    /// The sender was on its connection at this time or later: the time at which the last ping that its socket has
+    /// answered was sent, or the arrival of a poll.
+    pub proven_at: BootTime,
 }
 
 impl Sender {
     /// Creates a sender that is known only by its connection.
     pub fn on(connection: ConnectionKey) -> Self {
-        Self { connection, fingerprint: None, sequence: 0, previous: Some(0) }
+        Self { connection, fingerprint: None, sequence: 0, previous: Some(0), proven_at: BootTime::ZERO }
     }
 
     fn breaks_sequence(&self) -> bool {
         self.previous.is_some_and(|previous| previous.checked_add(1) != Some(self.sequence))
-    }
-}
-
-/// How an agent ranks against agents with the same uid on other nodes.
-#[derive(Clone, Copy, Debug, Default)]
-struct Seniority {
-    /// On arrival, the agent took the uid from another connection.
-    is_late: bool,
-    /// How often the agent took the uid back from another node.
-    reclaims: u8,
-}
-
-/// An agent that held the uid before.
-#[derive(Clone, Copy, Debug)]
-struct Displaced {
-    connection: ConnectionKey,
-    fingerprint: Option<u64>,
-    /// The sequence number of its last message with a description.
-    sequence: u64,
-    seniority: Seniority,
-    /// The time at which it was displaced.
-    at: BootTime,
-    /// The time of its last message or pong, counting only those from [`GRACE_MS`] after its displacement onwards.
-    alive_at: Option<BootTime>,
-}
-
-/// An agent that must use another uid, with the properties that identify it.
-#[derive(Clone, Copy, Debug)]
-struct Newcomer {
-    socket: Option<ConnectionKey>,
-    fingerprint: Option<u64>,
-}
-
-/// The other agents that use a uid. They are forgotten once all of them have been inactive for [`ALIAS_MS`].
-#[derive(Debug, Default)]
-struct Contest {
-    displaced: Vec<Displaced>,
-    newcomers: Vec<Newcomer>,
-    /// The seniority of the holder.
-    seniority: Seniority,
-    /// The number of polls whose sequence number was already used.
-    reused: u8,
-    /// Until this time, repetitions of the last number do not count as reused.
-    retries_until: BootTime,
-    /// The time of the last activity.
-    at: BootTime,
-}
-
-impl Contest {
-    /// Makes `agent` a newcomer, while `keeper` keeps the uid. Returns the fingerprint that identifies the newcomer,
-    /// or `None` if it cannot be told apart from that of `keeper` or of a displaced agent.
-    fn require_new_uid(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
-        let is_unique = |fingerprint: &u64| {
-            let mut others = self.displaced.iter().chain([keeper]);
-            keeper.fingerprint.is_some() && others.all(|other| other.fingerprint != Some(*fingerprint))
-        };
-        let shared = [POLLS, OTHER_NODE, keeper.connection];
-        let newcomer = Newcomer {
-            socket: Some(agent.connection).filter(|connection| !shared.contains(connection)),
-            fingerprint: agent.fingerprint.filter(is_unique),
-        };
-        if self.newcomers.len() >= REMEMBERED_MAX {
-            self.newcomers.remove(0);
-        }
-        self.newcomers.push(newcomer);
-        newcomer.fingerprint
     }
 }
 
@@ -156,6 +99,8 @@ pub struct Holder {
     fingerprint: Option<u64>,
     /// The sequence number of the last message that had a description or changed the holder.
     sequence: u64,
+    /// The sequence number of the holder's last message.
+    last_sequence: u64,
     /// The last message broke the sequence and had no description, so it may have come from another agent.
     has_sequence_break: bool,
     /// Boxed because it is rare.
@@ -170,24 +115,50 @@ impl Holder {
             self.touch_contest(now);
             return Verdict::NewUid { fingerprint };
         }
-        match self.connection {
-            None => self.set_holder(sender),
-            Some(holder) if holder == sender.connection => self.handle_holder_message(sender, now),
-            Some(holder) => return self.handle_challenge(holder, sender, now),
+        let verdict = match self.connection {
+            None => {
+                self.set_holder(sender);
+                Verdict::Serve
+            }
+            Some(holder) if holder == sender.connection => {
+                self.handle_holder_message(sender, now);
+                Verdict::Serve
+            }
+            Some(holder) => self.handle_challenge(holder, sender, now),
+        };
+        if self.connection == Some(sender.connection) {
+            self.last_sequence = sender.sequence;
         }
-        Verdict::Serve
+        verdict
     }
 
     /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
-    pub fn pong(&mut self, connection: ConnectionKey, now: BootTime) -> Option<Verdict> {
+    /// See [`Sender::proven_at`] for `proven_at`.
+    pub fn pong(&mut self, connection: ConnectionKey, proven_at: BootTime, now: BootTime) -> Option<Verdict> {
         self.expire_contest(now);
         let sender = Sender::on(connection);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
             return Some(Verdict::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
-        let position = self.find(|agent| agent.connection == connection)?;
+        let position = self.find(|agent| agent.connection == connection && proven_at >= agent.at)?;
         Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != Verdict::Bystander)
+    }
+
+    /// Ends the probe that [`Verdict::Probe`] started for the agent on `connection`. The result takes effect with that
+    /// agent's next sign of life.
+    ///
+    /// `is_alive` is `None` if the other node cannot tell yet. The probe is then repeated, until [`CONTEST_MS`] after
+    /// the takeover.
+    pub fn record_probe(&mut self, connection: ConnectionKey, is_alive: Option<bool>, now: BootTime) {
+        let mut displaced = self.contest.iter_mut().flat_map(|contest| &mut contest.displaced);
+        if let Some(agent) = displaced.find(|agent| agent.connection == connection && agent.probe == Probe::Running) {
+            agent.probe = match is_alive {
+                Some(true) => Probe::FoundAlive,
+                None if is_recent(agent.at, now) => Probe::Due,
+                Some(false) | None => Probe::FoundSilent,
+            };
+        }
     }
 
     /// Notes that a connection is closed. The next connection then gets the uid without a takeover.
@@ -216,7 +187,7 @@ impl Holder {
     }
 
     /// Returns `true` if the holder took the uid back from another node recently.
-    pub fn has_reclaimed(&self) -> bool {
+    fn has_reclaimed(&self) -> bool {
         self.contest.as_ref().is_some_and(|contest| contest.seniority.reclaims > 0)
     }
 
@@ -282,9 +253,11 @@ impl Holder {
             connection,
             fingerprint: self.fingerprint,
             sequence: self.sequence,
+            last_sequence: self.last_sequence,
             seniority: self.contest.as_ref().map(|contest| contest.seniority).unwrap_or_default(),
             at: now,
             alive_at: None,
+            probe: Probe::Due,
         }
     }
 
@@ -338,6 +311,9 @@ impl Holder {
     fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now: BootTime) -> Verdict {
         // Another node always takes over, because the replicated log has already assigned the session to it.
         if sender.connection != OTHER_NODE {
+            if self.may_be_late(sender) {
+                return Verdict::Bystander;
+            }
             if are_different(sender.fingerprint, self.fingerprint)
                 && let Some(position) =
                     self.find(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at, now))
@@ -360,6 +336,24 @@ impl Holder {
         Verdict::TakeOver { displaced: holder }
     }
 
+    /// Returns `true` if a message on a displaced socket may have been sent before the takeover.
+    ///
+    /// A message that does not continue the sequence of that socket is not late: the agent has been elsewhere, and a
+    /// gateway has brought it back. It then no longer counts as displaced.
+    fn may_be_late(&mut self, sender: Sender) -> bool {
+        let position = self.find(|agent| agent.connection == sender.connection && agent.connection != POLLS);
+        let (Some(position), Some(contest)) = (position, &mut self.contest) else {
+            return false;
+        };
+        let agent = &mut contest.displaced[position];
+        let last_sequence = std::mem::replace(&mut agent.last_sequence, sender.sequence);
+        if matches!(sender.sequence.checked_sub(last_sequence), Some(0 | 1)) {
+            return sender.proven_at < agent.at;
+        }
+        contest.displaced.remove(position);
+        false
+    }
+
     /// Handles a sign of life from the displaced agent at `position`.
     fn handle_sign_of_life(
         &mut self,
@@ -374,7 +368,21 @@ impl Holder {
             return Verdict::Bystander;
         };
         agent.fingerprint = fingerprint.or(agent.fingerprint);
-        if !are_different(agent.fingerprint, previous_holder.fingerprint) {
+        let Displaced { connection, seniority, .. } = *agent;
+        if holder == OTHER_NODE && connection != POLLS && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX) {
+            match agent.probe {
+                Probe::Due => {
+                    agent.probe = Probe::Running;
+                    return Verdict::Probe { since: agent.at };
+                }
+                Probe::Running => return Verdict::Bystander,
+                Probe::FoundAlive => {
+                    let agent = contest.displaced.remove(position);
+                    return Verdict::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
+                }
+                Probe::FoundSilent => {}
+            }
+        } else if !are_different(agent.fingerprint, previous_holder.fingerprint) {
             if now < agent.at + GRACE_MS {
                 return Verdict::Bystander;
             }
@@ -382,11 +390,6 @@ impl Holder {
             if !last_alive_at.is_some_and(|at| is_recent(at, now)) {
                 return Verdict::Bystander;
             }
-        }
-        let Displaced { connection, seniority, .. } = *agent;
-        if holder == OTHER_NODE && connection != POLLS && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX) {
-            let agent = contest.displaced.remove(position);
-            return Verdict::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
         }
         self.restore_holder(holder, position, connection, now)
     }
@@ -416,6 +419,7 @@ impl Holder {
         self.connection = Some(connection);
         self.fingerprint = keeper.fingerprint;
         self.sequence = keeper.sequence;
+        self.last_sequence = keeper.last_sequence;
         Verdict::Keep { newcomer: holder, fingerprint }
     }
 }

@@ -10,6 +10,8 @@ use super::*;
 const A: ConnectionKey = ConnectionKey(1);
 const B: ConnectionKey = ConnectionKey(2);
 const C: ConnectionKey = ConnectionKey(3);
+/// The `proven_at` of a socket that has answered every ping.
+const RESPONSIVE: BootTime = BootTime::from_ms(u64::MAX);
 const FINGERPRINT_A: Option<u64> = Some(100);
 const FINGERPRINT_B: Option<u64> = Some(200);
 
@@ -19,12 +21,12 @@ fn uid(number: u128) -> InstanceUid {
 
 /// A message that continues the agent's sequence.
 fn in_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
-    Sender { connection, fingerprint, sequence: 1, previous: Some(0) }
+    Sender { connection, fingerprint, sequence: 1, previous: Some(0), proven_at: RESPONSIVE }
 }
 
 /// A message whose sequence number does not follow that of the previous message with this uid.
 fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
-    Sender { connection, fingerprint, sequence: 0, previous: Some(0) }
+    Sender { connection, fingerprint, sequence: 0, previous: Some(0), proven_at: RESPONSIVE }
 }
 
 /// Passes each step `(time in ms, sender, expected verdict)` to the holder and checks the verdict.
@@ -179,10 +181,74 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
             (10_000, out_of_sequence(B, None), Verdict::TakeOver { displaced: A }),
         ],
     );
-    assert_eq!(holder.pong(B, BootTime::from_ms(20_000)), None);
-    assert_eq!(holder.pong(C, BootTime::from_ms(20_000)), None);
-    assert_eq!(holder.pong(A, BootTime::from_ms(20_000)), None);
-    assert_eq!(holder.pong(A, BootTime::from_ms(50_000)), Some(Verdict::Keep { newcomer: B, fingerprint: None }));
+    assert_eq!(holder.pong(B, RESPONSIVE, BootTime::from_ms(20_000)), None);
+    assert_eq!(holder.pong(C, RESPONSIVE, BootTime::from_ms(20_000)), None);
+    assert_eq!(holder.pong(A, RESPONSIVE, BootTime::from_ms(20_000)), None);
+    assert_eq!(
+        holder.pong(A, RESPONSIVE, BootTime::from_ms(50_000)),
+        Some(Verdict::Keep { newcomer: B, fingerprint: None })
+    );
+}
+
+#[test]
+fn late_messages_and_pongs_on_the_old_socket_prove_nothing() {
+    // The description changes if the agent was upgraded.
+    for (successor, fingerprint) in [(B, FINGERPRINT_A), (B, FINGERPRINT_B), (OTHER_NODE, None), (POLLS, None)] {
+        let mut holder = Holder::default();
+        let proven_at = BootTime::from_ms(9_999);
+        let late = |sequence, fingerprint| Sender { sequence, proven_at, ..in_sequence(A, fingerprint) };
+        assert_verdicts(
+            &mut holder,
+            &[
+                (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
+                (10_000, out_of_sequence(successor, fingerprint), Verdict::TakeOver { displaced: A }),
+                (12_000, late(1, None), Verdict::Bystander),
+                (13_000, late(2, None), Verdict::Bystander),
+                (14_000, late(3, FINGERPRINT_A), Verdict::Bystander),
+            ],
+        );
+        for now in [15_000, 16_000] {
+            assert_eq!(holder.pong(A, proven_at, BootTime::from_ms(now)), None);
+        }
+    }
+}
+
+#[test]
+fn an_agent_that_a_gateway_moves_between_its_sockets_keeps_its_uid() {
+    let mut holder = Holder::default();
+    let on = |connection, sequence| Sender { sequence, ..in_sequence(connection, None) };
+    assert_verdicts(
+        &mut holder,
+        &[
+            (0, on(A, 5), Verdict::Serve),
+            (10_000, on(B, 6), Verdict::TakeOver { displaced: A }),
+            (20_000, on(A, 7), Verdict::TakeOver { displaced: B }),
+            (30_000, on(A, 8), Verdict::Serve),
+            // The agent restarts.
+            (40_000, on(B, 0), Verdict::TakeOver { displaced: A }),
+        ],
+    );
+}
+
+#[test]
+fn an_agent_gives_way_to_another_node_only_if_the_agent_there_is_alive() {
+    let (since, soon) = (BootTime::from_ms(10), BootTime::from_ms(2_000));
+    let keep = Verdict::Keep { newcomer: OTHER_NODE, fingerprint: None };
+    for (is_alive, now, expected) in [
+        (Some(true), soon, Verdict::NewUid { fingerprint: None }),
+        (Some(false), soon, keep),
+        (None, soon, Verdict::Probe { since }),
+        (None, since + CONTEST_MS, keep),
+    ] {
+        let mut holder = Holder::default();
+        holder.message(out_of_sequence(A, FINGERPRINT_A), BootTime::ZERO);
+        holder.record_remote_takeover(BootTime::ZERO);
+        holder.message(Sender::on(OTHER_NODE), since);
+        assert_eq!(holder.pong(A, since, since), Some(Verdict::Probe { since }));
+        assert_eq!(holder.message(in_sequence(A, None), soon), Verdict::Bystander);
+        holder.record_probe(A, is_alive, now);
+        assert_eq!(holder.pong(A, since, now), Some(expected));
+    }
 }
 
 #[test]
@@ -265,7 +331,7 @@ proptest! {
             now += pause_ms;
             connection_id += u64::from(reconnects);
             let fingerprint = if has_description { FINGERPRINT_A } else { None };
-            let sender = Sender { connection: ConnectionKey(connection_id), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
+            let sender = Sender { connection: ConnectionKey(connection_id), fingerprint, sequence: pause_ms % 3, previous: Some(0), proven_at: now };
             let verdict = holder.message(sender, now);
             prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);
         }

@@ -50,33 +50,6 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
 }
 
 #[test]
-fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
-    run(async {
-        let nodes = TestNodes::start(2).await;
-        nodes.freeze_clock();
-        let mut first = TestAgent::new(nodes.node(1), 1, 10);
-        first.connect().await;
-        let mut second = first.reconnect_to(nodes.node(2), 20);
-        second.connect().await;
-        let server_side = agent(nodes.node(1), &first);
-        until(|| server_side.with(|state| !state.ownership.is_connected())).await;
-        // The first heartbeat may have been in flight during the move. Two more prove that the first agent is alive.
-        for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
-            nodes.advance(pause_ms);
-            assert_eq!(new_uid(&first.heartbeat().await), None);
-            until(|| nodes.owner(first.uid) == Some(owner)).await;
-        }
-        let node_2 = nodes.node(2);
-        until(|| node_2.registry.get(second.uid).is_none()).await;
-        let assigned = new_uid(&second.heartbeat().await).unwrap();
-        assert_eq!(nodes.owner(first.uid), Some(1));
-        assert_eq!(new_uid(&first.heartbeat().await), None);
-        let uid = ampora_raft::ids::InstanceUid::from_slice(&assigned).expect("a uid has 16 bytes");
-        until(|| nodes.owner(uid) == Some(2)).await;
-    });
-}
-
-#[test]
 fn agent_that_alternates_between_nodes_keeps_its_uid() {
     run(async {
         let nodes = TestNodes::start(2).await;
@@ -130,7 +103,7 @@ fn a_late_claim_of_a_live_connection_wins() {
         let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         nodes.advance(1);
-        late.wake.record_pong(nodes.node(1).clock.boot_time());
+        late.wake.record_pong(None, nodes.node(1).clock.boot_time());
         until(|| nodes.owner(late.uid) == Some(1)).await;
         until(|| agent.with(|state| state.ownership.is_owned())).await;
     });
@@ -274,7 +247,7 @@ fn reports_ignored_before_the_grant_are_requested_again() {
         let server = nodes.node(2);
         // Simulate a recent takeover, so that node 2 delays its claim.
         let later = server.clock.boot_time() + 600_000;
-        server.takeovers.record(first.uid, NodeId(3), later);
+        server.takeovers.record(first.uid, later);
         let mut second = first.reconnect_to(server, 20);
         second.send_description().await;
         until(|| server.batches.is_idle()).await;

@@ -1,7 +1,7 @@
 //! Tests of polls that alternate between two nodes.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use ampora_opamp::AgentHandler as _;
 use ampora_proto::wire;
@@ -10,44 +10,10 @@ use prost::Message as _;
 
 use super::*;
 use crate::connection::AgentEndpoint;
+use crate::testing::link::{TestLink, link_nodes};
 use crate::testing::{TestNodes, run, until};
 use crate::timers::release_silent_polling_agents;
 use crate::transitions::drop_if_idle;
-
-/// An in-memory link to another node.
-struct TestLink {
-    to: Arc<AgentServer>,
-    is_connected: AtomicBool,
-    forwarded_polls: AtomicU64,
-}
-
-impl RemoteNodes for TestLink {
-    fn exchange(
-        &self,
-        node: NodeId,
-        exchange: ForwardedPoll,
-        _: Duration,
-    ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
-        assert_eq!(node, self.to.proposer.node);
-        self.forwarded_polls.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async move {
-            if self.is_connected.load(Ordering::Relaxed) {
-                Ok(serve_poll(&self.to, exchange).await)
-            } else {
-                Err(io::ErrorKind::NotConnected.into())
-            }
-        })
-    }
-
-    fn last_seen(
-        &self,
-        _: NodeId,
-        _: Vec<InstanceUid>,
-        _: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
-        Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
-    }
-}
 
 /// An agent that polls over plain HTTP.
 struct Poller {
@@ -94,19 +60,6 @@ impl Poller {
         };
         assert!(reply.is_some(), "the poll should be served");
     }
-}
-
-/// Links two nodes in both directions.
-fn link_nodes(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
-    [(1, 2), (2, 1)].map(|(from, to)| {
-        let link = Arc::new(TestLink {
-            to: nodes.node(to).clone(),
-            is_connected: AtomicBool::new(true),
-            forwarded_polls: AtomicU64::new(0),
-        });
-        assert!(nodes.node(from).remote_nodes.set(link.clone()).is_ok());
-        link
-    })
 }
 
 fn new_poller() -> Poller {

@@ -10,9 +10,7 @@ const CONNECTIONS: [ConnectionKey; 3] = [POLLS, ConnectionKey(1), ConnectionKey(
 fn events() -> impl Strategy<Value = Vec<Event>> {
     let connection = || select(&CONNECTIONS[..]);
     let fence = || (1..3_u64).prop_map(Fence);
-    let takeover = || select(&[Takeover::Moved, Takeover::TakenBack][..]);
-    let end =
-        prop_oneof![takeover().prop_map(SessionEnd::Taken), Just(SessionEnd::Vacant), Just(SessionEnd::Forgotten),];
+    let end = prop_oneof![Just(SessionEnd::Taken), Just(SessionEnd::Vacant), Just(SessionEnd::Forgotten),];
     let grant =
         (fence(), any::<[bool; 2]>()).prop_map(|(fence, [created, reported])| Grant { fence, created, reported });
     let event = prop_oneof![
@@ -21,9 +19,9 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         4 => Just(Event::ClaimWanted),
         4 => grant.prop_map(Event::Granted),
         1 => Just(Event::ClaimFailed),
-        1 => takeover().prop_map(Event::ClaimOvertaken),
+        1 => Just(Event::ClaimOvertaken),
         3 => (fence(), end).prop_map(|(fence, end)| Event::SessionEnded(fence, end)),
-        1 => takeover().prop_map(Event::OwnedElsewhere),
+        1 => Just(Event::OwnedElsewhere),
         1 => Just(Event::EpochEnded),
     ];
     prop::collection::vec(event, 0..60)
@@ -44,9 +42,9 @@ impl LogModel {
                 self.has_pending_claim = false;
                 self.session = Some(grant.fence);
             }
-            Event::ClaimFailed | Event::ClaimOvertaken(_) => self.has_pending_claim = false,
+            Event::ClaimFailed | Event::ClaimOvertaken => self.has_pending_claim = false,
             Event::SessionEnded(fence, _) => self.session = self.session.filter(|current| *current != fence),
-            Event::OwnedElsewhere(_) | Event::EpochEnded => self.session = None,
+            Event::OwnedElsewhere | Event::EpochEnded => self.session = None,
             Event::Granted(_) | Event::Connected(_) | Event::Disconnected(..) | Event::ClaimWanted => {}
         }
         for action in actions {
@@ -92,13 +90,10 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
         [ConnectionLost(socket), RecordDisconnect(fence, reason), Release(fence, reason)]
     );
     assert_eq!(actions_for(Event::EpochEnded), [ResetLastReported, AbandonInstructions { moved: false }]);
-    let takeover_actions =
-        |last_action| vec![ResetLastReported, AbandonInstructions { moved: true }, RequestFullState, last_action];
     for (end, mut expected) in [
         (SessionEnd::Vacant, vec![RequestFullState, Claim]),
         (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
-        (SessionEnd::Taken(Takeover::Moved), takeover_actions(Displace)),
-        (SessionEnd::Taken(Takeover::TakenBack), takeover_actions(Dismiss(socket))),
+        (SessionEnd::Taken, vec![ResetLastReported, AbandonInstructions { moved: true }, RequestFullState, Displace]),
     ] {
         expected.insert(0, RecordEnd(fence, end));
         assert_eq!(actions_for(Event::SessionEnded(fence, end)), expected);

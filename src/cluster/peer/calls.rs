@@ -55,6 +55,14 @@ pub enum PeerCall {
     AnnounceAddress(Arc<str>),
     /// Requests the node's resource usage; answered by [`PeerAnswer::Usage`].
     Usage,
+    /// Asks whether an agent of the node is alive; answered by [`PeerAnswer::Probed`]. If the node has no proof, it
+    /// pings the agent, so that a later call can succeed.
+    Probe {
+        /// The agent.
+        uid: InstanceUid,
+        /// The maximum age of a ping whose answer counts as proof.
+        within_ms: u64,
+    },
 }
 
 /// The response to a [`PeerCall`].
@@ -82,6 +90,19 @@ pub enum PeerAnswer {
     Members(Vec<MemberAddress>),
     /// The resource usage, or `None` while the node is starting.
     Usage(Option<NodeUsage>),
+    /// The state of the probed agent.
+    Probed(ProbeResult),
+}
+
+/// The answer to the question whether an agent is alive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProbeResult {
+    /// The agent has answered a ping, or has polled.
+    Alive,
+    /// The agent polls or is behind a gateway, so only its next message can tell.
+    Undecided,
+    /// The agent is not connected, or its socket has not answered.
+    Silent,
 }
 
 /// The reason why a call was refused.
@@ -229,7 +250,7 @@ impl PeerCall {
                 [&join.peer_address, &join.name, &join.version].into_iter().all(|text| is_text_within_limit(text))
             }
             Self::AnnounceAddress(address) => is_text_within_limit(address),
-            Self::Raft(_) | Self::Body(_) | Self::Usage => true,
+            Self::Raft(_) | Self::Body(_) | Self::Usage | Self::Probe { .. } => true,
         }
     }
 
@@ -240,6 +261,7 @@ impl PeerCall {
             Self::Raft(_)
             | Self::Exchange(_)
             | Self::LastSeen(_)
+            | Self::Probe { .. }
             | Self::Body(_)
             | Self::History(_)
             | Self::Usage
@@ -282,6 +304,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Records a member's address and returns all announced addresses.
     fn record_address(&self, _from: NodeId, _address: Arc<str>) -> BoxFuture<'_, Vec<MemberAddress>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+
+    /// Tells whether an agent has proven to be alive in the last `within_ms`, and pings it otherwise.
+    fn probe(&self, _uid: InstanceUid, _within_ms: u64) -> ProbeResult {
+        ProbeResult::Silent
     }
 
     /// Measures this node's resource usage.

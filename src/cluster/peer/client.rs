@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use super::address_book::{AddressBook, PeerEndpoint};
 use super::calls::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, MemberAddress, PeerAnswer,
-    PeerCall, RemovalNotice,
+    PeerCall, ProbeResult, RemovalNotice,
 };
 use super::frames::{self, FrameKind};
 use super::join_proof::{ChannelBinding, channel_binding};
@@ -146,6 +146,24 @@ impl Peers {
         Err(unexpected_answer(&answer))
     }
 
+    /// Asks the node whether one of its agents has proven to be alive in the last `within_ms`.
+    ///
+    /// # Errors
+    /// Fails like [`Peers::request`], or if the node refuses.
+    pub async fn probe(
+        &self,
+        node: NodeId,
+        uid: InstanceUid,
+        within_ms: u64,
+        time_limit: Duration,
+    ) -> io::Result<ProbeResult> {
+        let answer = self.request(node, &PeerCall::Probe { uid, within_ms }, time_limit).await?;
+        if let PeerAnswer::Probed(result) = answer {
+            return Ok(result);
+        }
+        Err(unexpected_answer(&answer))
+    }
+
     /// Fetches content that an agent reported to the node, such as its effective configuration.
     ///
     /// # Errors
@@ -246,6 +264,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
         | PeerCall::Usage
+        | PeerCall::Probe { .. }
         | PeerCall::AnnounceAddress(_)
             if bytes > SMALL_FRAME_BYTES =>
         {
@@ -256,6 +275,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
         | PeerCall::Usage
+        | PeerCall::Probe { .. }
         | PeerCall::AnnounceAddress(_) => Lane::Calls,
     }
 }
@@ -389,6 +409,7 @@ fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::Redeemed(_)
         | PeerAnswer::Exchanged(_)
         | PeerAnswer::LastSeen(_)
+        | PeerAnswer::Probed(_)
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
         | PeerAnswer::Usage(_)

@@ -20,7 +20,7 @@ mod usage;
 pub use address_book::{AddressBook, AddressBookError, PeerEndpoint};
 pub use calls::{
     AgentActivity, CallRefusal, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    MemberAddress, PeerAnswer, PeerCall, PeerHandler, RemovalNotice,
+    MemberAddress, PeerAnswer, PeerCall, PeerHandler, ProbeResult, RemovalNotice,
 };
 pub use client::{Peers, announce_address, hello_at, join, removal_at};
 pub use key::{KeyError, KeyHash, NodeKey};

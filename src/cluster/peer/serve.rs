@@ -297,6 +297,9 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (PeerIdentity::Member(from), PeerCall::LastSeen(uids)) => {
             PeerAnswer::LastSeen(handler.last_seen(from, uids).await)
         }
+        (PeerIdentity::Member(_), PeerCall::Probe { uid, within_ms }) => {
+            PeerAnswer::Probed(handler.probe(uid, within_ms))
+        }
         (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(handler.usage().await),
         (PeerIdentity::Member(from), PeerCall::Body(hash)) => PeerAnswer::Body(handler.body(from, hash).await),
         (PeerIdentity::Member(from), PeerCall::History(query)) => {

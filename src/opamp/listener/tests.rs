@@ -75,7 +75,7 @@ impl AgentConnection for NoSocket {
 
     fn on_written(&mut self) {}
 
-    fn on_pong(&mut self) {}
+    fn on_pong(&mut self, _: Option<ampora_time::BootTime>) {}
 
     async fn on_closed(self, _: CloseReason) {}
 }

@@ -45,7 +45,7 @@ impl AgentConnection for StallingHandler {
 
     fn on_written(&mut self) {}
 
-    fn on_pong(&mut self) {}
+    fn on_pong(&mut self, _: Option<BootTime>) {}
 
     async fn on_closed(self, _: CloseReason) {}
 }

@@ -119,6 +119,13 @@ impl Agent {
         self.link = Link::Socket(Box::new(socket));
     }
 
+    /// Like [`Self::connect`], but returns the previous socket, which stays open and silent until it is dropped.
+    pub fn abandon_socket_for(&mut self, address: SocketAddr) -> impl Sized + use<> {
+        let previous = std::mem::replace(&mut self.link, Link::None);
+        self.connect(address);
+        previous
+    }
+
     /// Returns the path of the agent in the REST API.
     pub fn path(&self) -> String {
         format!("/agents/{}", self.uid)

@@ -13,7 +13,7 @@ fn position() -> Position {
     Position { at: WallTime::from_ms(300), stream: StreamId(7), seq: 1 }
 }
 
-fn sample_calls() -> [PeerCall; 9] {
+fn sample_calls() -> [PeerCall; 10] {
     let raft = serde_json::from_value(json!("ReadIndex")).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
     let join = JoinRequest {
@@ -48,6 +48,7 @@ fn sample_calls() -> [PeerCall; 9] {
         }),
         PeerCall::AnnounceAddress("a:1".into()),
         PeerCall::Usage,
+        PeerCall::Probe { uid: InstanceUid::from_u128(5), within_ms: 300 },
     ]
 }
 
@@ -55,7 +56,7 @@ fn usage() -> NodeUsage {
     NodeUsage { wall_time: WallTime::from_ms(7), readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
-fn sample_answers() -> [PeerAnswer; 17] {
+fn sample_answers() -> [PeerAnswer; 20] {
     let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
     let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
@@ -91,6 +92,9 @@ fn sample_answers() -> [PeerAnswer; 17] {
         }),
         PeerAnswer::Members(vec![member]),
         PeerAnswer::Usage(Some(usage())),
+        PeerAnswer::Probed(ProbeResult::Alive),
+        PeerAnswer::Probed(ProbeResult::Undecided),
+        PeerAnswer::Probed(ProbeResult::Silent),
     ]
 }
 
@@ -110,7 +114,7 @@ fn the_encoding_of_calls_and_responses_is_stable() {
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
-const CALLS: [&str; 9] = [
+const CALLS: [&str; 10] = [
     "0007",
     "0103312e3202010300",
     "0200c000020100010168017604626f6479",
@@ -120,8 +124,9 @@ const CALLS: [&str; 9] = [
     "06100000000000000000000000000000000501fb2c0100010201fb2c010701fb2c01",
     "0703613a31",
     "08",
+    "091000000000000000000000000000000005fb2c01",
 ];
-const ANSWERS: [&str; 17] = [
+const ANSWERS: [&str; 20] = [
     "00070005",
     "0103312e3202000101",
     "020004030101020202020202020202020202020202020202020202020202020202020202020203613a31",
@@ -139,4 +144,7 @@ const ANSWERS: [&str; 17] = [
     "0801fb2c01070101fb2c0106027b7d01fb2c010701",
     "090101020202020202020202020202020202020202020202020202020202020202020203613a31",
     "0a01070101610102",
+    "0b00",
+    "0b01",
+    "0b02",
 ];
