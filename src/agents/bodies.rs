@@ -100,10 +100,8 @@ impl ReportedBodies {
     /// Stores a body under `hash`, which must be its [`Bodies::hash`]. Returns `false` if the agent exceeds its rate
     /// limit.
     pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &Bytes) -> bool {
-        let unwritten = UnwrittenBody { bytes: body.clone(), is_tracked: !reporter.is_new_agent };
-        if !unwritten.is_tracked {
-            self.inner.tracker.lock().mark_shared(hash);
-            self.write(hash, unwritten);
+        if reporter.is_new_agent {
+            self.put_untracked(hash, body.clone());
             return true;
         }
         let mut tracker = self.inner.tracker.lock();
@@ -113,13 +111,30 @@ impl ReportedBodies {
             count_dropped("rate");
             return false;
         };
-        self.write(hash, unwritten);
+        self.write(hash, UnwrittenBody { bytes: body.clone(), is_tracked: true });
         for hash in replaced {
             if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
                 run_inline(|| self.inner.remove(hash));
             }
         }
         true
+    }
+
+    /// Stores a body under `hash` without a rate limit. Only a sweep deletes it.
+    pub fn put_untracked(&self, hash: BodyHash, bytes: Bytes) {
+        self.inner.tracker.lock().mark_shared(hash);
+        self.write(hash, UnwrittenBody { bytes, is_tracked: false });
+    }
+
+    /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
+    /// replaces it.
+    pub fn retain(&self, hash: BodyHash) -> bool {
+        if let Some(queued) = self.inner.backlog.lock().bodies.get_mut(&hash) {
+            queued.is_tracked = false;
+            return true;
+        }
+        self.inner.tracker.lock().mark_shared(hash);
+        self.inner.files.contains(hash)
     }
 
     fn write(&self, hash: BodyHash, body: UnwrittenBody) {

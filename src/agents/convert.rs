@@ -138,6 +138,7 @@ pub fn to_update(
             .and_then(|list| put(BodyKind::Components, &mut Body::of(list))),
         packages: report.package_statuses.as_ref().map(packages),
         custom_capabilities: report.custom_capabilities.as_ref().map(custom_capabilities),
+        moves_home: false,
     }
 }
 

@@ -29,7 +29,7 @@ use super::identity::{self, Arrival, MessageRoute};
 use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
 use super::server::AgentServer;
 use super::source::MessageSource;
-use super::{convert, delivery, desired, last_seen, recorder, shared_uid, transitions};
+use super::{convert, delivery, desired, homes, last_seen, recorder, shared_uid, transitions};
 
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);
@@ -278,7 +278,8 @@ fn record_report(
 ) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_time) = (server.body_reporter(agent.uid), server.clock.wall_time());
-    let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
+    let mut update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
+    update.moves_home = homes::completes_move(server, agent.uid, &update);
     recorder::record_report(server, agent, report, &update, &parts);
     let (consensus, now) = (&server.consensus, server.clock.boot_time());
     server.batches.report(agent.uid, source.consumer(), update, consensus, now);
@@ -309,7 +310,8 @@ fn run_session(
     let components_known = |hash: &[u8]| {
         let view = server.consensus.view();
         let record = view.fleet.agent_record(uid);
-        record.is_some_and(|record| record.components.is_some() && record.components_hash.as_deref() == Some(hash))
+        let record = record.filter(|record| record.components_hash.as_deref() == Some(hash));
+        record.and_then(|record| record.components).is_some_and(|list| server.bodies.retain(list))
     };
     let mut context = MessageContext {
         now,

@@ -11,7 +11,7 @@ use ampora_base::telemetry::names;
 use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers, ProbeResult};
 use ampora_opamp::ClientInfo;
 use ampora_proto::frame;
-use ampora_raft::ids::{InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::Session;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -65,6 +65,12 @@ pub trait RemoteNodes: Send + Sync + 'static {
         within_ms: u64,
         timeout: Duration,
     ) -> BoxFuture<'_, io::Result<ProbeResult>>;
+
+    /// Fetches a body that an agent reported to a node. Returns `None` if the node does not have it.
+    ///
+    /// # Errors
+    /// Fails if the node does not answer in time.
+    fn body(&self, node: NodeId, hash: BodyHash, timeout: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>>;
 }
 
 impl RemoteNodes for Peers {
@@ -94,6 +100,10 @@ impl RemoteNodes for Peers {
         timeout: Duration,
     ) -> BoxFuture<'_, io::Result<ProbeResult>> {
         Box::pin(Peers::probe(self, node, uid, within_ms, timeout))
+    }
+
+    fn body(&self, node: NodeId, hash: BodyHash, timeout: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>> {
+        Box::pin(Peers::body(self, node, hash, timeout))
     }
 }
 

@@ -28,6 +28,7 @@ pub mod exchange;
 pub mod forward;
 pub mod full_states;
 mod gateway;
+pub mod homes;
 pub mod identity;
 pub mod interval;
 pub mod labels;

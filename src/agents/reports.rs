@@ -256,6 +256,7 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         components_hash: later.components_hash.or(earlier.components_hash),
         packages: later.packages.or(earlier.packages),
         custom_capabilities: later.custom_capabilities.or(earlier.custom_capabilities),
+        moves_home: later.moves_home || earlier.moves_home,
     }
 }
 
@@ -280,6 +281,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     let healthy_differs =
         update.health.as_ref().is_some_and(|new| record.health.as_ref().map(|old| old.healthy) != Some(new.healthy));
     let state_differs = healthy_differs
+        || update.moves_home
         || differs(update.description.as_ref(), Some(&record.description))
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())

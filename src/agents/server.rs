@@ -129,6 +129,8 @@ pub struct AgentServer {
     pub full_states: FullStateLimiter,
     /// Agents whose full state request was deferred.
     pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
+    /// Agents that this node has claimed, and whose bodies it may lack.
+    pub arrivals: Mutex<BTreeSet<InstanceUid>>,
     /// Events waiting to be written to history.
     pub history: HistoryQueue,
 }
@@ -173,6 +175,7 @@ impl AgentServer {
             sockets: Default::default(),
             attempts: Default::default(),
             deferred_full_states: Default::default(),
+            arrivals: Default::default(),
         })
     }
 

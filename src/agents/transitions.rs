@@ -110,6 +110,7 @@ fn begin_session(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionS
         socket.wake_for(uid);
     }
     server.changes.agent_arrived(uid);
+    server.arrivals.lock().insert(uid);
 }
 
 /// Handles a disconnect. Releases the session unless the agent already uses another connection.

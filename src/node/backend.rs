@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ampora_agents::homes;
 use ampora_agents::server::AgentServer;
 use ampora_api::http::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
@@ -27,7 +28,6 @@ use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole};
 use ampora_raft::rows::{Row, RowKey};
-use ampora_storage::bodies::Bodies;
 use ampora_storage::history::query::Query;
 use ampora_storage::store::Store;
 use ampora_time::{Clock, WallTime};
@@ -44,9 +44,6 @@ use super::{health, startup};
 
 /// The timeout for fetching last-seen times from the nodes that agents are connected to.
 const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// The timeout for fetching a reported body of several megabytes from another node.
-const BODY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for fetching replication progress from the leader.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
@@ -147,7 +144,7 @@ impl NodeBackend {
         &self.parts.consensus
     }
 
-    /// Reads the body of a large report from the local disk, or from the node that received it from the agent.
+    /// Reads the body of a large report from the local disk, or from another node.
     async fn fetch_body(&self, reported: ReportedBodyRef) -> io::Result<Option<Vec<u8>>> {
         let Some(server) = self.server.get() else {
             return Ok(None);
@@ -156,18 +153,7 @@ impl NodeBackend {
         if let Some(body) = heavy(move || bodies.get(reported.hash)).await?? {
             return Ok(Some(body));
         }
-        if reported.home == server.proposer.node {
-            return Ok(None);
-        }
-        let peers = &self.parts.peering.peers;
-        match peers.body(reported.home, reported.hash, BODY_TIMEOUT).await {
-            // Verify the hash, since the peer's copy may be corrupt.
-            Ok(body) => Ok(body.filter(|body| Bodies::hash(body) == reported.hash).map(Vec::from)),
-            Err(error) => {
-                tracing::debug!(peer.id = reported.home.0, %error, "could not fetch a body from another node");
-                Ok(None)
-            }
-        }
+        Ok(homes::fetch(server, reported.hash, reported.home).await.map(Vec::from))
     }
 
     /// Opens the peer listener and announces its address to the cluster.

@@ -14,7 +14,7 @@ use ampora_agents::duties::retention::{audit, fleet};
 use ampora_agents::duties::rollout;
 use ampora_agents::server::AgentServer;
 use ampora_agents::wall_time;
-use ampora_agents::{batches, delivery, enrollment, liveness, reconcile, silence, sweep, timers};
+use ampora_agents::{batches, delivery, enrollment, homes, liveness, reconcile, silence, sweep, timers};
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_history::postgres::PostgresHandle;
@@ -36,6 +36,7 @@ pub(super) fn start(
     background.spawn(timers::drive(server.clone(), background.stopping()));
     background.spawn(silence::drive(server.clone(), background.stopping()));
     background.spawn(enrollment::drive(server.clone(), background.stopping()));
+    background.spawn(homes::drive(server.clone(), background.stopping()));
     background.spawn(sweep::drive(server.clone(), background.stopping()));
     background.spawn(delivery::drive_deliveries(server.clone(), background.stopping()));
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));

@@ -38,7 +38,7 @@ pub struct AgentRecord {
     pub components: Option<BodyHash>,
     /// A summary of the agent's package statuses.
     pub packages: Option<Box<PackageAggregate>>,
-    /// The node that stores the bodies to which this record refers.
+    /// The last node that stored all bodies of the agent. After a move, the owner has the bodies that are newer.
     pub home: NodeId,
     /// The current session; `None` if no node owns the agent.
     pub session: Option<Session>,
@@ -320,4 +320,6 @@ pub struct AgentUpdate {
     pub packages: Option<PackageAggregate>,
     /// A new list of custom capabilities.
     pub custom_capabilities: Option<Vec<Arc<str>>>,
+    /// The reporting node stores every body to which the updated record refers, and so becomes the agent's home.
+    pub moves_home: bool,
 }

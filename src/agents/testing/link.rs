@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, ProbeResult};
-use ampora_raft::ids::{InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::TestNodes;
@@ -56,6 +57,10 @@ impl RemoteNodes for TestLink {
         _: Duration,
     ) -> BoxFuture<'_, io::Result<ProbeResult>> {
         Box::pin(async move { self.reach().map(|to| probe::answer(to, uid, within_ms)) })
+    }
+
+    fn body(&self, _: NodeId, hash: BodyHash, _: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>> {
+        Box::pin(async move { Ok(self.reach()?.bodies.get(hash)?.map(Bytes::from)) })
     }
 }
 

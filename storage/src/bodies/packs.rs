@@ -103,6 +103,10 @@ impl Packs {
         Ok(body)
     }
 
+    pub(super) fn contains(&self, hash: BodyHash) -> bool {
+        self.bodies.contains_key(&hash)
+    }
+
     /// Removes a body. Returns whether it was stored.
     pub(super) fn remove(&mut self, hash: BodyHash) -> io::Result<bool> {
         let Some(number) = self.remove_from_memory(hash) else {

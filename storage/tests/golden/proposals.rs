@@ -146,6 +146,7 @@ fn ops() -> Vec<SessionOp> {
             components: Some(BodyHash([4; 32])),
             packages: Some(packages()),
             custom_capabilities: Some(vec!["org.example.cap".into()]),
+            moves_home: true,
         };
         ops.push(SessionOp::Report { uid: uid(3), update: Box::new(update) });
     }

@@ -32,7 +32,9 @@ impl Fleet {
         let mut agent = (*stored).clone();
         apply_update(&mut agent, update, cx.wall_time);
         self.follow(cx.fleet_time, &stored, update, &mut agent);
-        agent.home = owner.node;
+        if update.moves_home {
+            agent.home = owner.node;
+        }
         if agent == *stored {
             return OpOutcome::Done;
         }
