@@ -54,7 +54,10 @@ pub enum ChangeError {
     TooManyAffected { agents: usize, max: usize },
     /// The selector of the stage with this index matches no member.
     #[error("stage {} matches no agent of group {group}", index + 1)]
-    StageEmpty { index: usize, group: String },
+    StageEmpty { index: usize, group: Arc<str> },
+    /// The same, in a plan that the request does not state. `plan` describes that plan, and `remedy` a way out.
+    #[error("stage {} of {plan} matches no agent of group {group}: {remedy}", index + 1)]
+    StandingStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
     #[error("the configuration {configuration} is not listed and would be pruned")]
     PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
     #[error("this change needs `ampora cluster finalize-upgrade`")]
@@ -62,6 +65,9 @@ pub enum ChangeError {
     /// The error concerns the object at `pointer`, and its own pointers are relative to that object.
     #[error("{error}")]
     Within { pointer: String, error: Box<ChangeError> },
+    /// The error concerns this group. A request that lists several groups locates the error with it.
+    #[error("{error}")]
+    InGroup { group: Arc<str>, error: Box<ChangeError> },
     /// This node failed. The cause has been logged.
     #[error("{0}")]
     Internal(&'static str),
@@ -75,6 +81,10 @@ impl ChangeError {
 
     pub(crate) fn within(self, pointer: impl Into<String>) -> Self {
         Self::Within { pointer: pointer.into(), error: Box::new(self) }
+    }
+
+    pub(crate) fn in_group(self, group: &Arc<str>) -> Self {
+        Self::InGroup { group: Arc::clone(group), error: Box::new(self) }
     }
 
     /// Logs a failure to read a stored body.

@@ -4,19 +4,20 @@ use std::sync::Arc;
 
 use ampora_collector::variables;
 use ampora_raft::proposal::{Assign, PutGroup};
-use ampora_raft::records::{Pace, ReleaseRef, Variables};
+use ampora_raft::records::{Pace, ReleaseRef, RolloutPlan, Variables};
 use ampora_rest::groups::{self as rest, GroupVersion};
+use ampora_rest::rollouts;
 use ampora_view::redact::REPLACEMENT;
 
 use crate::ChangeError;
 use crate::names::parse_group_selector;
-use crate::render::GroupChange;
+use crate::rollouts::plan::to_plan;
 
-/// Converts a request into a change of the group `name`, which must have `revision` if that is given.
+/// Converts a request into an edit of the group `name`, which must have `revision` if that is given.
 ///
 /// # Errors
-/// Fails if the variables, the selector or the pace are not valid.
-pub fn to_change(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<GroupChange, ChangeError> {
+/// Fails if the variables, the selector, the pace or the plan are not valid.
+pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
     let pace = match request.pace {
@@ -30,10 +31,23 @@ pub fn to_change(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>)
     let assign = match request.configuration {
         None => Assign::Keep,
         Some(None) => Assign::Nothing,
-        Some(Some(version)) => Assign::Version { configuration: Arc::from(version.name), version: version.version },
+        Some(Some(version)) => Assign::version(version.name, version.version),
     };
-    let group = PutGroup { name, revision, selector, priority: request.priority, assign, pace, rendered: None };
-    Ok(GroupChange { group, variables: request.variables })
+    let plan = match request.plan {
+        None => None,
+        Some(None) => Some(None),
+        Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
+    };
+    let (priority, variables) = (request.priority, request.variables);
+    Ok(PutGroup { name, revision, selector, priority, pace, plan, variables, assign, start: None })
+}
+
+/// Parses `NAME` or `NAME@NUMBER`.
+pub fn parse_version(text: &str) -> Option<Assign> {
+    match text.split_once('@') {
+        None => Some(Assign::version(text, None)),
+        Some((name, number)) => Some(Assign::version(name, Some(number.parse().ok()?))),
+    }
 }
 
 /// Checks the variables of a request.
@@ -60,4 +74,13 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 /// Returns a version as the API names it.
 pub fn group_version(version: &ReleaseRef) -> GroupVersion {
     GroupVersion { hash: version.hash.to_string(), name: Arc::clone(&version.configuration), version: version.version }
+}
+
+/// Returns the name of a rollout's plan in the API.
+pub fn plan_name(plan: &RolloutPlan) -> rollouts::RolloutPlan {
+    match plan {
+        RolloutPlan::SlowStart => rollouts::RolloutPlan::SlowStart,
+        RolloutPlan::AllAtOnce => rollouts::RolloutPlan::AllAtOnce,
+        RolloutPlan::Staged(_) => rollouts::RolloutPlan::Staged,
+    }
 }

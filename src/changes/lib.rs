@@ -1,26 +1,31 @@
 //! Decides what a request does to the fleet, before anything is proposed.
 //!
-//! A *change* is a request that can alter what agents run: a new version, an edit of a group, a rollout, or `apply`.
-//! This crate validates such a request, renders its files, tries its proposals on a copy of the fleet, and finds the
-//! agents that it affects. It knows nothing of HTTP and proposes nothing. Its inputs are a view of the fleet and a
-//! [`ChangeContext`].
+//! A *change* is a request that can alter what agents run, or which group they are in. This crate converts every such
+//! request to a [`ChangeRequest`], and [`ChangeContext::plan`] then renders its files, tries it on a copy of the fleet,
+//! computes its effect and checks it. The crate knows nothing of HTTP and proposes nothing.
 
 pub mod apply;
+mod checks;
 pub mod components;
 pub mod content;
 mod context;
 pub mod diff;
+mod effect;
 mod error;
 pub mod files;
 pub mod groups;
-pub mod impact;
+mod hidden;
 pub mod members;
 pub mod names;
+mod planning;
 pub mod preview;
-pub mod render;
+mod render;
+mod request;
 pub mod rollouts;
 pub mod scan;
 pub mod versions;
 
-pub use self::context::{Bodies, ChangeContext, DryRun, Safeguards};
+pub use self::context::{Bodies, ChangeContext};
 pub use self::error::ChangeError;
+pub use self::planning::Planned;
+pub use self::request::{ChangeRequest, OnMissing, Safeguards};

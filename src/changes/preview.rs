@@ -1,28 +1,29 @@
 //! Lists the members and affected agents of a current or proposed group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::PutGroup;
+use ampora_raft::proposal::{Edit, PutGroup};
 use ampora_raft::records::{AgentRecord, Group};
+use ampora_rest::changes::Effect;
 use ampora_rest::groups::{GroupAgents, PreviewAgent};
+use ampora_rollouts::impact::AgentImpact;
 use ampora_view::redact;
 
 use crate::groups::group_version;
-use crate::impact::agent_would_change;
 use crate::members::{OverlapCounts, is_outdated};
-use crate::render::GroupChange;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError};
+use crate::{ChangeContext, ChangeError, ChangeRequest};
 
 /// The fleet before and after a proposed change.
 pub struct FleetComparison {
     before: Fleet,
     /// The fleet with the change applied.
     pub after: Fleet,
+    /// The effect of the change.
+    pub effect: Effect,
     /// The name of the previewed group.
     name: Arc<str>,
     /// Whether the query proposes a change. If not, `before` and `after` are equal.
@@ -58,16 +59,15 @@ impl FleetComparison {
         edit: Option<PutGroup>,
     ) -> Result<Self, ChangeError> {
         let is_change = edit.is_some();
-        let after = match edit {
-            Some(group) => {
-                let change = GroupChange { group, variables: None };
-                let prepared = change.prepare(context.bodies, &view.fleet, &BTreeMap::new()).await?;
-                context.apply_to_copy(view, &prepared.proposal)?.0.fleet
+        let (after, effect) = match edit {
+            Some(put) => {
+                let planned = context.plan(view, ChangeRequest::from(Edit::PutGroup(put))).await?;
+                (planned.after.fleet, planned.effect)
             }
-            None if view.fleet.group(&name).is_some() => view.fleet.clone(),
+            None if view.fleet.group(&name).is_some() => (view.fleet.clone(), Effect::default()),
             None => return Err(ChangeError::NothingToPreview(name)),
         };
-        Ok(Self { before: view.fleet.clone(), after, name, is_change })
+        Ok(Self { before: view.fleet.clone(), after, effect, name, is_change })
     }
 
     /// Counts all agents, and lists up to `limit` of those after `after_uid`.
@@ -110,7 +110,7 @@ impl FleetComparison {
         let group = desired.group.as_deref();
         let is_member = group.is_some_and(|group| group.name == self.name);
         let is_affected = if self.is_change {
-            agent_would_change(&self.before, &self.after, record)
+            AgentImpact::of(&self.before, &self.after, record).release().is_some()
         } else {
             is_member && is_outdated(&self.after, &desired, record)
         };

@@ -1,4 +1,4 @@
-//! Prepares a change to a group: renders the assigned version, and checks the result.
+//! Turns the versions that edits assign into releases.
 //!
 //! Rendering replaces each `${ampora:NAME}` in the files with the value of the group's variable.
 
@@ -7,119 +7,176 @@ use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::files::parses_with_content;
-use ampora_collector::variables::{self, VariableError};
+use ampora_collector::variables::{self, VariableError, references};
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
-use ampora_raft::records::{ReleaseRef, Variables};
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::{Assign, Edit, PutGroup, Rendered};
+use ampora_raft::records::{Release, ReleaseRef, Variables};
 
 use crate::groups::group_version;
 use crate::versions::{hash_files, read_files};
-use crate::{Bodies, ChangeError, components};
+use crate::{ChangeContext, ChangeError, hidden};
 
-/// Maximum number of attempts to substitute the variables of a group and propose the change.
-///
-/// A proposal is rejected if it was prepared from outdated state. By the time this node sees the rejection, it has
-/// applied all earlier entries, so the next attempt starts from current state and usually succeeds.
-pub const RENDER_ATTEMPTS: usize = 3;
-
-/// A requested change of a group.
-#[derive(Clone, Debug)]
-pub struct GroupChange {
-    /// The edit, without its rendering.
-    pub group: PutGroup,
-    /// The new variables; `None` keeps the current variables.
-    pub variables: Option<Variables>,
-}
-
-/// A change that is ready to be proposed.
-pub struct PreparedChange {
-    /// The proposal that edits the group.
-    pub proposal: Proposal,
-    group: Arc<str>,
-    /// `None` if the group's target version does not change.
-    new_target: Option<RenderedVersion>,
-}
+/// The maximum total size of the files that the groups of one change get. Each is parsed, so this bounds the work.
+const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A version with the variables of a group.
 pub(crate) struct RenderedVersion {
     pub(crate) version: ReleaseRef,
     /// The files as they are stored.
     pub(crate) template: Files,
-    /// The files as agents get them.
+    /// The files as agents get them, or with placeholders if secrets are hidden.
     pub(crate) files: Files,
 }
 
-impl GroupChange {
-    /// Builds the proposal. Takes the files of the version from `preloaded` if present, and otherwise from the store.
-    ///
-    /// # Errors
-    ///
-    /// Fails if variables are missing, or if the rendered files are invalid. An unknown version is not an error
-    /// here, because this node may not have received it yet. Applying the proposal checks that the version exists.
-    pub async fn prepare(
-        self,
-        bodies: &dyn Bodies,
-        fleet: &Fleet,
-        preloaded: &BTreeMap<ConfigHash, Files>,
-    ) -> Result<PreparedChange, ChangeError> {
-        let GroupChange { mut group, variables } = self;
-        // Whether the request replaces the group's variables, rather than keeping the stored ones.
-        let sets_values = variables.is_some();
-        let name = Arc::clone(&group.name);
-        let needs_rendering = sets_values || matches!(group.assign, Assign::Version { .. });
-        let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
-        let (mut hashes, mut new_target) = (None, None);
-        if needs_rendering && let Ok(Some(version)) = fleet.version_to_assign(&group) {
-            let template = match preloaded.get(&version.hash) {
-                Some(files) => files.clone(),
-                None => read_files(bodies, version.hash).await?,
-            };
-            let files =
-                variables::render(&template, &values).map_err(|error| variable_error(&group.name, &version, error))?;
-            let hash = hash_files(fleet, &files);
-            hashes = Some((version.hash, hash));
-            let current = fleet.group(&group.name).and_then(|old| fleet.target_release(old));
-            if current.is_none_or(|current| current.hash != hash) {
-                if hash != version.hash {
-                    check_syntax(&version, files.clone()).await?;
-                }
-                new_target = Some(RenderedVersion { version: ReleaseRef { hash, ..version }, template, files });
-            }
-        }
-        group.rendered = needs_rendering.then(|| Box::new(Rendered { values, sets_values, hashes }));
-        Ok(PreparedChange { group: name, proposal: Proposal::PutGroup(group), new_target })
+/// Renders the versions of one change.
+pub(crate) struct Renderer<'a> {
+    context: &'a ChangeContext<'a>,
+    /// The fleet before the change, but with the versions that the change creates.
+    fleet: &'a Fleet,
+    new_files: &'a BTreeMap<ConfigHash, Files>,
+    /// The files that were read last. Many groups of a change usually have the same version.
+    last_read: Option<(ConfigHash, Files)>,
+    /// The size of the new releases so far; see [`CHECKED_BYTES_MAX`].
+    checked_bytes: usize,
+}
+
+impl<'a> Renderer<'a> {
+    pub(crate) fn new(
+        context: &'a ChangeContext<'a>,
+        fleet: &'a Fleet,
+        new_files: &'a BTreeMap<ConfigHash, Files>,
+    ) -> Self {
+        Self { context, fleet, new_files, last_read: None, checked_bytes: 0 }
     }
 
-    /// If the change names no version number, sets it to that of the newest version.
-    ///
-    /// A proposal without a number is rejected if a newer version is uploaded between rendering and applying it. The
-    /// caller then pins the version and tries again, so that further uploads cannot cause another rejection.
-    pub fn pin_version(&mut self, fleet: &Fleet) {
-        if let Assign::Version { configuration, version: version @ None } = &mut self.group.assign {
-            *version = fleet.configuration(configuration).map(|stored| stored.newest);
+    /// Completes the assignment of an edit, and checks its files if they are new to the group.
+    pub(crate) async fn render_edit(&mut self, edit: &mut Edit) -> Result<(), ChangeError> {
+        let (name, rendered) = match edit {
+            Edit::PutGroup(put) => (Arc::clone(&put.name), self.render_put(put).await),
+            Edit::Revert { name, to: Some(to), .. } => (Arc::clone(name), self.render_return(name, to).await),
+            _ => return Ok(()),
+        };
+        let assigned = self.fleet.group(&name).and_then(|group| group.assigned.as_ref()).map(|release| release.id);
+        match rendered.map_err(|error| error.in_group(&name))? {
+            Some(new) if Some(new.version.id) != assigned => self.check(new).await.map_err(|it| it.in_group(&name)),
+            Some(_) | None => Ok(()),
         }
+    }
+
+    /// Completes the assignment of a put, and returns the release that it assigns. New variables without a
+    /// configuration assign the group's version again.
+    pub(crate) async fn render_put(&mut self, put: &mut PutGroup) -> Result<Option<RenderedVersion>, ChangeError> {
+        let (group, stored) = (self.fleet.group(&put.name), self.fleet.variables(&put.name));
+        if group.is_none() && put.start.is_some() {
+            return Err(Rejection::UnknownGroup(Arc::clone(&put.name)).into());
+        }
+        let assigned = group.and_then(|group| group.assigned.as_ref());
+        if let Some(assigned) = assigned.filter(|_| put.variables.is_some() && put.assign == Assign::Keep) {
+            put.assign = Assign::version(Arc::clone(&assigned.configuration), Some(assigned.version));
+        }
+        if self.context.hides_secrets {
+            let with_other_names = put.variables.take().filter(|values| !values.keys().eq(stored.keys()));
+            put.variables = with_other_names.as_ref().map(hidden::variables);
+        }
+        self.render(&put.name, &mut put.assign, put.variables.as_ref().unwrap_or(stored), stored).await
+    }
+
+    /// Completes the target of a revert. A version that the group ran before returns with the values that it had then.
+    async fn render_return(&mut self, name: &Arc<str>, to: &mut Assign) -> Result<Option<RenderedVersion>, ChangeError> {
+        let fleet = self.fleet;
+        let group = fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
+        let mut earlier = group.settled.iter().filter(|_| group.next().is_some()).chain(&group.previous);
+        let known = earlier.find(|it| *to == Assign::version(Arc::clone(&it.configuration), Some(it.version)));
+        let values = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
+        self.render(name, to, values, values).await
+    }
+
+    /// Renders a version with `values`, and pins its number. `stored` holds the values that no viewer has chosen.
+    async fn render(
+        &mut self,
+        group: &Arc<str>,
+        assign: &mut Assign,
+        values: &Variables,
+        stored: &Variables,
+    ) -> Result<Option<RenderedVersion>, ChangeError> {
+        let Assign::Version { configuration, version, rendered } = assign else {
+            return Ok(None);
+        };
+        let found = self.fleet.find_version(configuration, *version);
+        let found = found.map_err(|unknown| ChangeError::from(unknown).within("/configuration"))?;
+        let template = self.template(found.template).await?;
+        let values = self.visible(values);
+        let files = variables::render(&template, &values).map_err(|error| variable_error(group, &found, error))?;
+        let variables = used_variables(&template, &values);
+        let (variables, hash) = if variables.is_empty() {
+            (variables, found.template)
+        } else if !self.context.hides_secrets {
+            (variables, hash_files(self.fleet, &files))
+        } else if !self.new_files.contains_key(&found.template)
+            && let Ok(real) = variables::render(&template, stored)
+        {
+            // The viewer has chosen neither the text nor the values, so the real hash confirms no guess.
+            (used_variables(&template, stored), hash_files(self.fleet, &real))
+        } else {
+            (variables, hidden::hash(self.fleet, &files))
+        };
+        *version = Some(found.version);
+        *rendered = Some(Box::new(Rendered { template: found.template, variables, hash }));
+        Ok(Some(RenderedVersion { version: found.rendered_to(hash), template, files }))
+    }
+
+    /// Returns the files of a release that `group` gets.
+    pub(crate) async fn files_of(&mut self, group: &Arc<str>, it: &Release) -> Result<RenderedVersion, ChangeError> {
+        let version = it.reference.clone();
+        let template = self.template(version.template).await?;
+        let files = variables::render(&template, &self.visible(&it.variables));
+        let files = files.map_err(|error| variable_error(group, &version, error))?;
+        Ok(RenderedVersion { version, template, files })
+    }
+
+    /// Returns the stored or new files with this hash.
+    pub(crate) async fn template(&mut self, hash: ConfigHash) -> Result<Files, ChangeError> {
+        let last_read = self.last_read.as_ref().filter(|(last, _)| *last == hash).map(|(_, files)| files);
+        if let Some(files) = self.new_files.get(&hash).or(last_read) {
+            return Ok(files.clone());
+        }
+        let files = read_files(self.context.bodies, hash).await?;
+        self.last_read = Some((hash, files.clone()));
+        Ok(files)
+    }
+
+    /// Returns the values with which files may be rendered for the caller.
+    fn visible(&self, values: &Variables) -> Variables {
+        if self.context.hides_secrets { hidden::variables(values) } else { values.clone() }
+    }
+
+    async fn check(&mut self, RenderedVersion { version, files, .. }: RenderedVersion) -> Result<(), ChangeError> {
+        self.checked_bytes += files.iter().map(|file| file.body.len()).sum::<usize>();
+        if self.checked_bytes > CHECKED_BYTES_MAX {
+            let detail = format!(
+                "the changed groups get more than {CHECKED_BYTES_MAX} bytes of files in total: change fewer at once"
+            );
+            return Err(ChangeError::invalid("", detail));
+        }
+        if version.hash == version.template { Ok(()) } else { check_syntax(&version, files).await }
     }
 }
 
-impl PreparedChange {
-    /// Returns the total size of the rendered files, or 0 if the target version does not change.
-    pub(crate) fn new_bytes(&self) -> usize {
-        let files = self.new_target.iter().flat_map(|target| target.files.iter());
-        files.map(|file| file.body.len()).sum()
-    }
-
-    /// Rejects the change if the group's members lack components that the new files require. `after` is the fleet with
-    /// the change applied.
-    pub(crate) async fn check_components(&self, bodies: &dyn Bodies, after: &Fleet) -> Result<(), ChangeError> {
-        match (&self.new_target, after.group(&self.group)) {
-            (Some(target), Some(group)) if after.target_release(group) == Some(&target.version) => {
-                components::require(bodies, after, group, target).await
+/// Returns the variables to which the files refer, directly or through other variables.
+fn used_variables(template: &Files, values: &Variables) -> Variables {
+    let mut used = Variables::new();
+    let mut texts: Vec<&[u8]> = template.iter().map(|file| &file.body[..]).collect();
+    while let Some(text) = texts.pop() {
+        for (name, value) in references(text).filter_map(|(_, name)| values.get_key_value(name)) {
+            if used.insert(Arc::clone(name), Arc::clone(value)).is_none() {
+                texts.push(value.as_bytes());
             }
-            _ => Ok(()),
         }
     }
+    used
 }
 
 /// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.

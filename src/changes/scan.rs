@@ -32,9 +32,10 @@ impl<'a> AgentScan<'a> {
     ///
     /// The scan covers at least the agents whose group or version changes, and the agents that match `group`.
     pub fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
-        let rollouts = after.changed_rollouts(before).into_iter();
+        let rollouts = after.changed_rollouts(before);
         let names: BTreeSet<_> = rollouts
-            .filter_map(|id| after.rollout(id))
+            .iter()
+            .filter_map(|id| after.rollout(*id))
             .map(|rollout| Arc::clone(&rollout.group))
             .chain(after.changed_groups(before))
             .chain(group.cloned())
@@ -42,8 +43,11 @@ impl<'a> AgentScan<'a> {
         let groups = names.iter().flat_map(|name| [before.group(name), after.group(name)]);
         let mut selectors: Vec<_> = groups.flatten().map(|group| &group.selector).collect();
         selectors.dedup();
-        // An agent whose own record has changed may match none of these selectors, so it needs a scan of all agents.
-        if selectors.len() <= SELECTORS_MAX && after.changed_agents(before).is_empty() {
+        // A withdrawn rollout also restores agents that have left its group. These may match none of the selectors, and
+        // so may an agent whose own record has changed.
+        let is_withdrawn = |fleet: &Fleet, id| fleet.rollout(id).is_some_and(|rollout| rollout.is_withdrawn());
+        let restores = rollouts.iter().any(|id| is_withdrawn(after, *id) != is_withdrawn(before, *id));
+        if selectors.len() <= SELECTORS_MAX && !restores && after.changed_agents(before).is_empty() {
             Self::new(after.search_any(selectors))
         } else {
             Self::new(after.search(None))

@@ -34,6 +34,12 @@ impl ChangeQuery {
     pub fn with_max_affected(self, max_affected: Option<usize>) -> Self {
         Self { max_affected: self.max_affected.into_iter().chain(max_affected).min(), ..self }
     }
+
+    /// Sets `now` and `replaces` to the values from the request body, unless the query has its own.
+    #[must_use]
+    pub fn with_plan_overrides(self, now: Option<String>, replaces: Option<String>) -> Self {
+        Self { now: self.now.or(now), replaces: self.replaces.or(replaces), ..self }
+    }
 }
 
 /// What a change does to the fleet. A dry run and the real request compute it in the same way.

@@ -88,6 +88,8 @@ pub struct Impact {
     pub agents: Vec<InstanceUid>,
     /// The number of those agents in each group.
     pub changed_by_group: BTreeMap<Arc<str>, usize>,
+    /// The number of connected agents that lose their assignment, by the group that they were in.
+    pub unmanaged_by_group: BTreeMap<Arc<str>, usize>,
     /// The number of agents, connected or not, that move from one group to another.
     pub moved: BTreeMap<(GroupName, GroupName), usize>,
     /// The number of agents, connected or not, that make each switch.
@@ -110,7 +112,10 @@ impl Impact {
     pub fn add(&mut self, before: &Fleet, after: &Fleet, agent: &AgentRecord) {
         let impact = AgentImpact::of(before, after, agent);
         let is_connected = after.session_valid(agent);
-        self.unmanaged += usize::from(impact.is_unmanaged && is_connected);
+        if let Some(group) = impact.from_group.as_ref().filter(|_| impact.is_unmanaged && is_connected) {
+            self.unmanaged += 1;
+            *self.unmanaged_by_group.entry(Arc::clone(group)).or_default() += 1;
+        }
         if let Some(release) = impact.release() {
             let group = impact.to_group.clone().or_else(|| impact.from_group.clone());
             *self.switches.entry(Switch { group, from: agent.course.release, to: release.id }).or_default() += 1;

@@ -6,6 +6,7 @@ use ampora_changes::{Bodies, ChangeContext, ChangeError};
 use ampora_proto::config::File;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId};
 use ampora_raft::proposal::Origin;
+use ampora_raft::records::Role;
 use ampora_rest::checks::MissingComponent;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -18,7 +19,18 @@ impl Api {
     /// Returns the context for a change that `origin` makes now.
     pub(crate) fn change_context(&self, origin: Origin) -> ChangeContext<'_> {
         let now = self.backend.now();
-        ChangeContext { bodies: self, origin, fleet_time: now.fleet_time, wall_time: now.wall_time }
+        ChangeContext {
+            bodies: self,
+            origin,
+            fleet_time: now.fleet_time,
+            wall_time: now.wall_time,
+            hides_secrets: false,
+        }
+    }
+
+    /// Like [`Self::change_context`], for a change whose result a caller with `role` gets to see.
+    pub(crate) fn change_context_for(&self, origin: Origin, role: Role) -> ChangeContext<'_> {
+        ChangeContext { hides_secrets: role == Role::Viewer, ..self.change_context(origin) }
     }
 }
 
@@ -45,6 +57,7 @@ impl From<ChangeError> for Problem {
         let (code, errors) = match error {
             ChangeError::Rejected(rejection) => return rejection.into(),
             ChangeError::Within { pointer, error } => return Problem::from(*error).within(&pointer),
+            ChangeError::InGroup { error, .. } => return Problem::from(*error),
             ChangeError::Invalid { pointer, detail } => (Code::ValidationFailed, vec![at(pointer, detail)]),
             ChangeError::InvalidSelector { pointer, offset, message } => {
                 (Code::InvalidSelector, vec![at_position(pointer, (1, offset + 1), message)])
@@ -73,6 +86,9 @@ impl From<ChangeError> for Problem {
             ChangeError::TooManyAffected { .. } => (Code::TooManyAffected, vec![at("/max_affected", &detail)]),
             ChangeError::StageEmpty { index, .. } => {
                 (Code::StageEmpty, vec![at(format!("/stages/{index}/selector"), &detail)])
+            }
+            ChangeError::StandingStageEmpty { index, .. } => {
+                (Code::StageEmpty, vec![at(format!("/plan/stages/{index}/selector"), &detail)])
             }
             ChangeError::PrunesAssigned { group, .. } => {
                 (Code::ConfigurationInUse, vec![at(format!("/groups/{group}/configuration"), &detail)])

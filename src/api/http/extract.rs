@@ -58,6 +58,8 @@ impl FromRequestParts<Api> for ClientAddr {
 /// A mutating request, with its headers, buffered body and idempotency key.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRequest {
+    /// The authenticated caller.
+    pub(crate) caller: Caller,
     /// The request headers.
     pub(crate) headers: HeaderMap,
     /// The whole body.
@@ -220,9 +222,10 @@ impl WriteRequest {
             body,
             origin: Origin {
                 request_id: audit_request_id(&request_id, &caller),
-                actor: caller.actor,
+                actor: Arc::clone(&caller.actor),
                 idempotency: Some(key),
             },
+            caller,
             client,
         })
     }

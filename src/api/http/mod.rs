@@ -19,5 +19,6 @@ pub(crate) mod reject;
 pub(crate) mod request_layer;
 pub(crate) mod resource;
 pub(crate) mod route;
+pub(crate) mod run_change;
 pub mod settings;
 pub(crate) mod state;

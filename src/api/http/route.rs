@@ -22,6 +22,8 @@ pub(crate) const ADMIN: Access = Access::Needs(Role::Admin);
 pub(crate) struct Route {
     pub(crate) endpoint: &'static Signature,
     pub(crate) access: Access,
+    /// Whether a viewer may call the route with `dry_run=true`, whatever `access` says.
+    pub(crate) has_open_dry_run: bool,
     pub(crate) handler: MethodRouter<Api>,
     /// Without a value, other clusters may not call the route, and it rejects the parameter `region`.
     pub(crate) across_regions: Option<AcrossRegions>,
@@ -90,6 +92,7 @@ impl Route {
         Route {
             endpoint,
             access,
+            has_open_dry_run: false,
             handler: on(method, handler),
             across_regions: None,
             text: "",
@@ -114,6 +117,15 @@ impl Route {
             Code::RequestTimeout,
             Code::UnsupportedMediaType,
         ])
+    }
+
+    /// Creates a route that plans a change. It needs the role `operator`, except for a dry run, whose answer must then
+    /// depend on no secret.
+    pub(crate) fn change<const N: usize, R, Q, B, T: 'static>(
+        endpoint: Endpoint<N, R, Q, B>,
+        handler: impl Handler<T, Api>,
+    ) -> Route {
+        Route { has_open_dry_run: true, ..Route::write(endpoint, OPERATOR, handler) }
     }
 
     /// Lets other clusters call the route, and lets operators direct it to other clusters.

@@ -8,8 +8,11 @@ use ampora_changes::names::parse_selector;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{AgentRecord, Role};
 use ampora_raft::selector::{Expr, Field, Key, Term, Test};
+use ampora_rest::groups::PutGroup;
+use ampora_rest::rollout_plans::NewStage;
 use ampora_view::redact;
 
+use crate::Api;
 use crate::http::problem::{Code, Problem};
 use crate::resources::agents::authorize_selector;
 
@@ -45,6 +48,41 @@ pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role,
         after = Some(last.uid);
         tokio::task::yield_now().await;
     }
+}
+
+/// Checks the selectors of a change. A viewer may not state one that is redacted, because a dry run would tell whether
+/// it equals the stored one. Each selector is given with its location in the request.
+///
+/// # Errors
+///
+/// Returns 403 for such a selector, and fails like [`authorize`].
+pub(crate) async fn authorize_change(api: &Api, selectors: Vec<(String, &str)>, role: Role) -> Result<(), Problem> {
+    if role > Role::Viewer {
+        return Ok(());
+    }
+    let fleet = api.backend.view().fleet;
+    for (pointer, text) in selectors {
+        if *redact::selector(&text.into()) != *text {
+            let detail = "a selector that may hold a secret requires the operator role";
+            return Err(Problem::at(Code::Forbidden, pointer, detail));
+        }
+        authorize(&fleet, Some(text), role, &pointer).await?;
+    }
+    Ok(())
+}
+
+/// Returns the selectors of the group at `pointer` in a request, for [`authorize_change`].
+pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(String, &'a str)> {
+    let stages = group.plan.as_ref().and_then(Option::as_ref).map_or(&[][..], |plan| &plan.stages);
+    let mut selectors = stage_selectors(stages, &format!("{pointer}/plan"));
+    selectors.extend(group.selector.as_deref().map(|text| (format!("{pointer}/selector"), text)));
+    selectors
+}
+
+/// Returns the selectors of the plan at `pointer` in a request, for [`authorize_change`].
+pub(crate) fn stage_selectors<'a>(stages: &'a [NewStage], pointer: &str) -> Vec<(String, &'a str)> {
+    let selectors = stages.iter().enumerate().filter_map(|(index, stage)| Some((index, stage.selector.as_deref()?)));
+    selectors.map(|(index, text)| (format!("{pointer}/stages/{index}/selector"), text)).collect()
 }
 
 /// Returns the keys that an expression compares with `=~`.

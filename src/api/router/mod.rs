@@ -11,12 +11,13 @@ pub(crate) mod serve;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use ampora_raft::records::Role;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use http::Method;
+use http::{Method, Uri};
 
 use crate::Api;
 use crate::http::auth::ticket::Ticket;
@@ -70,7 +71,8 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
 fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
-        let guard = middleware::from_fn_with_state((api.clone(), route.access, route.across_regions), guard);
+        let state = (api.clone(), route.access, route.has_open_dry_run, route.across_regions);
+        let guard = middleware::from_fn_with_state(state, guard);
         router = router.route(route.endpoint.path, route.handler.route_layer(guard));
     }
     router
@@ -86,13 +88,14 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
 
 /// Authenticates and authorizes a request before passing it to its handler.
 async fn guard(
-    State((api, access, across_regions)): State<(Api, Access, Option<AcrossRegions>)>,
+    State((api, access, has_open_dry_run, across_regions)): State<(Api, Access, bool, Option<AcrossRegions>)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let Access::Needs(role) = access else {
         return next.run(request).await;
     };
+    let role = if has_open_dry_run && is_dry_run(request.uri()) { Role::Viewer } else { role };
     let client = request.extensions().get::<ClientAddr>().copied();
     if let Some((ticket, client)) = Ticket::from_cookie(&api, request.headers()).zip(client) {
         ticket.catch_up(&api, client).await;
@@ -114,6 +117,12 @@ async fn guard(
     };
     response.extensions_mut().insert::<Caller>(caller);
     response
+}
+
+/// Returns `true` if the query has the parameter `dry_run` exactly once, with the value `true`.
+fn is_dry_run(uri: &Uri) -> bool {
+    let pairs = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    pairs.filter(|(name, _)| name == "dry_run").map(|(_, value)| value).eq(["true"])
 }
 
 /// Paths that users are likely to try in a browser. They redirect to the API documentation.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_proto::config::Files;
-use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
 use ampora_rest::apply::{PlannedAction, PlannedChange, PlannedKind};
 use ampora_view::redact;
@@ -41,24 +40,31 @@ pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
     differences(&before, &after).map(|(file, how)| format!("{file} {how}")).collect()
 }
 
-/// Lists the settings of a group that differ between two states of the fleet.
-pub(super) fn group_differences(before: &Fleet, after: &Fleet, group: &Group) -> Vec<String> {
-    let old = before.group(&group.name).map(|old| group_settings(old));
+/// Lists the settings in which a group differs from the `old` one. With `hides_values`, only the names of variables are
+/// compared.
+pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values: bool) -> Vec<String> {
+    let old_settings = old.map(group_settings);
     let mut lines = Vec::new();
     for (index, (field, new)) in group_settings(group).into_iter().enumerate() {
-        match old.as_ref().map(|old| &old[index].1) {
+        match old_settings.as_ref().map(|old| &old[index].1) {
             None => lines.push(format!("{field}: {new}")),
             Some(old) if *old != new => lines.push(format!("{field}: {old} -> {new}")),
             Some(_) => {}
         }
     }
-    let variables = differences(before.variables(&group.name), after.variables(&group.name));
-    lines.extend(variables.map(|(name, how)| format!("variable {name} {how}")));
+    let [old_plan, plan] = [old, Some(group)].map(|it| it.and_then(|it| Some(("plan", it.plan.as_ref()?))));
+    let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
+    lines.extend(differences(&old_plan, &plan).map(|(field, how)| format!("{field} {how}")));
+    let [old_values, values] = [old, Some(group)].map(|it| {
+        let variables = it.into_iter().flat_map(|it| &it.variables);
+        variables.map(|(name, value)| (name, (!hides_values).then_some(value))).collect()
+    });
+    lines.extend(differences(&old_values, &values).map(|(name, how)| format!("variable {name} {how}")));
     lines
 }
 
 fn group_settings(group: &Group) -> [(&'static str, String); 4] {
-    let version = group.assigned().map(|version| group_version(version).to_string());
+    let version = group.assigned.as_ref().map(|version| group_version(version).to_string());
     [
         ("selector", redact::selector(&group.selector.source).to_string()),
         ("priority", group.priority.to_string()),

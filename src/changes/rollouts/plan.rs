@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use ampora_base::timestamp::parse_rfc3339;
-use ampora_raft::ids::RolloutId;
-use ampora_raft::proposal::{Rendered, StartRollout};
+use ampora_raft::proposal::{Assign, PutGroup, Start};
 use ampora_raft::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
-use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
-use ampora_rollouts::schedule::{Schedule, is_time_zone};
+use ampora_rest::rollout_plans::{GroupPlan, NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
+use ampora_rollouts::schedule::is_time_zone;
 use ampora_time::WallTime;
 
 use crate::ChangeError;
@@ -18,49 +17,51 @@ const START_AHEAD_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
 const MINUTES_PER_DAY: u16 = 24 * 60;
 
-/// Validates the request and builds the proposal. The group's variables are substituted into the version later.
+/// Validates a request for a rollout, and returns the edit that starts it.
 ///
 /// # Errors
 /// Fails at the first field that is not valid.
-pub fn to_proposal(request: &NewRollout, wall_time: WallTime) -> Result<StartRollout, ChangeError> {
-    let replaces = request.replaces.as_deref().map(str::parse).transpose();
-    let replaces = replaces.map_err(|_| ChangeError::invalid("/replaces", "the rollout ID must be a number"))?;
-    let plan = to_plan(request, wall_time)?;
-    Ok(StartRollout {
-        group: validate_name(&request.group, "/group")?,
-        configuration: validate_name(&request.configuration.name, "/configuration/name")?,
-        version: request.configuration.version,
-        rendered: Rendered::default(),
-        held_until: plan.as_ref().and_then(|plan| Schedule::of(plan, wall_time).held_until()),
-        plan: plan.map(Arc::new),
-        replaces: replaces.map(RolloutId),
+pub fn to_edit(request: &NewRollout, wall_time: WallTime) -> Result<PutGroup, ChangeError> {
+    let plan = to_scheduled_plan(request, wall_time)?;
+    let name = validate_name(&request.group, "/group")?;
+    let configuration = validate_name(&request.configuration.name, "/configuration/name")?;
+    Ok(PutGroup {
+        name,
+        assign: Assign::version(configuration, request.configuration.version),
+        start: Some(Start { plan: plan.map(Arc::new) }),
+        ..PutGroup::default()
     })
 }
 
-fn to_plan(request: &NewRollout, wall_time: WallTime) -> Result<Option<StagedPlan>, ChangeError> {
-    let Some(stages) = &request.stages else {
-        if request.gates.is_some()
-            || request.on_gate.is_some()
-            || request.start_at.is_some()
-            || request.window.is_some()
-        {
+fn to_scheduled_plan(request: &NewRollout, wall_time: WallTime) -> Result<Option<StagedPlan>, ChangeError> {
+    let NewRollout { stages, gates, on_gate, start_at, window, .. } = request.clone();
+    let Some(stages) = stages else {
+        if gates.is_some() || on_gate.is_some() || start_at.is_some() || window.is_some() {
             return Err(ChangeError::invalid("/stages", "gates and schedules need stages"));
         }
         return Ok(None);
     };
-    StagedPlan::check_stage_count(stages.len())?;
-    let stages = stages.iter().enumerate().map(|(index, stage)| to_stage(stage, index));
-    let start_at = request.start_at.as_deref().map(|text| {
-        let start_at = parse_rfc3339(text).filter(|at| at.ms_since(wall_time) <= START_AHEAD_MS_MAX);
+    let plan = to_plan(&GroupPlan { stages, gates, on_gate, window })?;
+    let start_at = start_at.map(|text| {
+        let start_at = parse_rfc3339(&text).filter(|at| at.ms_since(wall_time) <= START_AHEAD_MS_MAX);
         start_at.ok_or_else(|| ChangeError::invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
     });
-    Ok(Some(StagedPlan {
+    Ok(Some(StagedPlan { start_at: start_at.transpose()?, ..plan }))
+}
+
+/// Validates a plan without a start time.
+pub(crate) fn to_plan(request: &GroupPlan) -> Result<StagedPlan, ChangeError> {
+    StagedPlan::check_stage_count(request.stages.len())?;
+    let stages = request.stages.iter().enumerate().map(|(index, stage)| to_stage(stage, index));
+    let plan = StagedPlan {
         stages: stages.collect::<Result<_, _>>()?,
         gates: to_gates(request.gates.unwrap_or_default()),
         on_gate: request.on_gate.as_ref().map(to_action).transpose()?.unwrap_or_default(),
-        start_at: start_at.transpose()?,
+        start_at: None,
         window: request.window.as_ref().map(to_window).transpose()?,
-    }))
+    };
+    plan.check()?;
+    Ok(plan)
 }
 
 fn to_stage(stage: &NewStage, index: usize) -> Result<Stage, ChangeError> {

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Rollout, Stage};
-use ampora_rest::changes::WouldChange;
+use ampora_raft::records::Stage;
 use ampora_rest::rollout_plans::StageAdvance;
 use ampora_rest::rollouts::{RolloutPreview, StageExample, StagePreview};
+use ampora_rollouts::census::is_unchanged;
 use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
-use ampora_view::confirmed::takes_part;
 use ampora_view::redact;
 
 use crate::groups::group_version;
 use crate::members::visit_members;
+use crate::{ChangeError, Planned};
 
 /// The maximum number of uids that a preview lists per stage.
 const UIDS_MAX: usize = 1_000;
@@ -21,28 +20,36 @@ const UIDS_MAX: usize = 1_000;
 /// The maximum number of agents that a preview lists by name per stage.
 const EXAMPLES_MAX: usize = 10;
 
-/// Previews the rollout `record`, which a dry run has started in `fleet`.
-pub async fn of(fleet: &Fleet, record: &Rollout, would_change: WouldChange) -> RolloutPreview {
+/// Previews the rollout that a planned change starts.
+///
+/// # Errors
+/// Fails if the change starts none.
+pub async fn of(planned: Planned) -> Result<RolloutPreview, ChangeError> {
+    let fleet = &planned.after.fleet;
+    let record = planned.outcome.rollout.and_then(|id| fleet.rollout(id));
+    let record = record.ok_or(ChangeError::Internal("the change starts no rollout"))?;
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
     let mut coverage = Coverage::default();
     visit_members(fleet, &record.group, |agent| {
-        if takes_part(agent, &record.to) {
+        if agent.takes_part(&record.to) && !is_unchanged(fleet, record, agent) {
             coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
         }
     })
     .await;
     let stages =
         stages.iter().enumerate().map(|(index, stage)| stage_preview(fleet, stage, coverage.open(index, stage).1));
-    RolloutPreview {
+    let started = planned.effect.starts.iter().find(|started| started.group == record.group);
+    Ok(RolloutPreview {
         dry_run: true,
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
         stages: stages.collect(),
-        starts_at: record.held_until.map(rfc3339),
+        starts_at: started.and_then(|started| started.starts_at.clone()),
         to: group_version(&record.to),
-        would_change,
+        would_change: planned.would_change(),
+        effect: planned.effect,
         region: None,
-    }
+    })
 }
 
 fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {

@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_changes::impact::agent_would_change;
+use ampora_changes::ChangeRequest;
 use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{Proposal, SetLabels};
+use ampora_raft::proposal::{Edit, SetLabels};
+use ampora_raft::records::Role;
 use ampora_rest::agents::{Agent, LabelsQuery, ServerLabels};
-use ampora_rest::changes::WouldChange;
+use ampora_rest::changes::ChangeQuery;
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 
@@ -21,6 +23,7 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
+use crate::http::run_change::{Ran, run_change};
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(super) async fn put_labels(
@@ -52,37 +55,34 @@ async fn set_labels(
     labels: BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<Json<Agent>, Problem> {
     let uid = parse_uid(uid)?;
-    protect_token_labels(&api.backend.view(), uid, &labels)?;
-    let proposal = Proposal::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
-    let dry_run = query.dry_run == Some(true);
-    if dry_run || query.max_affected.is_some() {
-        let before = api.backend.view();
-        let (after, _) = api.change_context(write.step_origin()).apply_to_copy(&before, &proposal)?;
-        let record = after.fleet.agent(uid);
-        let is_config_changed = record.is_some_and(|record| agent_would_change(&before.fleet, &after.fleet, record));
-        let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));
-        if is_config_changed && is_connected && query.max_affected == Some(0) {
-            return Err(Problem::at(
-                Code::TooManyAffected,
-                "/query/max_affected",
-                "this agent would change, 0 are allowed",
-            ));
-        }
-        if dry_run {
-            let mut body = agent_response(api, &after, uid)?;
-            let affected_uid = (is_config_changed && is_connected).then_some(uid);
-            let agents: Vec<InstanceUid> = affected_uid.into_iter().collect();
-            body.dry_run = Some(true);
-            body.would_change = Some(WouldChange {
-                count: agents.len(),
-                agents,
-                disconnected: usize::from(is_config_changed && !is_connected),
-            });
-            return Ok(Json(body));
-        }
+    if write.caller.role == Role::Viewer {
+        refuse_guesses(&labels)?;
     }
-    write.submit(api, proposal).await?.check()?;
-    agent_response(api, &api.backend.view(), uid).map(Json)
+    protect_token_labels(&api.backend.view(), uid, &labels)?;
+    let edit = Edit::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
+    let query = ChangeQuery { dry_run: query.dry_run, max_affected: query.max_affected, ..ChangeQuery::default() };
+    let request = ChangeRequest::new(vec![edit], &query)?;
+    Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
+        Ran::Tried(planned, ()) => Agent {
+            dry_run: Some(true),
+            would_change: Some(planned.would_change()),
+            effect: Some(planned.effect),
+            ..agent_response(api, &planned.after, uid)?
+        },
+        Ran::Made(made) => Agent { effect: Some(made.effect), ..agent_response(api, &api.backend.view(), uid)? },
+    }))
+}
+
+/// Refuses labels that a viewer would read in redacted form. A dry run would tell whether a selector has their values.
+fn refuse_guesses(labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
+    let mut labels = labels.iter();
+    match labels.find(|(key, value)| redact::is_sensitive_selector(key) || redact::labelled(key, value) != **value) {
+        Some((key, _)) => {
+            let detail = "a label that may hold a secret requires the operator role";
+            Err(Problem::at(Code::Forbidden, label_pointer(key), detail))
+        }
+        None => Ok(()),
+    }
 }
 
 fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
@@ -121,6 +121,7 @@ fn protect_token_labels(
     let token_labels = view.fleet.token_labels(uid).iter();
     let changed = token_labels.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
     let violations = changed.map(|(key, value)| {
+        let value = redact::labelled(key, value);
         let detail = format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
         (label_pointer(key), detail)
     });

@@ -111,14 +111,14 @@ fn routes() -> Vec<Route> {
             .description("The agent must be disconnected. Its history is retained.")
             .returns(204, "The agent was forgotten")
             .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::InvalidParameter]),
-        labels_route(Route::write(PUT_LABELS, OPERATOR, labels::put_labels))
+        labels_route(Route::change(PUT_LABELS, labels::put_labels))
             .description(
                 "Server labels override reported labels with the same key. At most 32 are allowed. \
                  Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
                  control characters. Labels from the enrollment token are preserved.",
             )
             .example(json!({"team": "core"})),
-        labels_route(Route::write(DELETE_LABELS, OPERATOR, labels::delete_labels)),
+        labels_route(Route::change(DELETE_LABELS, labels::delete_labels)),
     ]
 }
 

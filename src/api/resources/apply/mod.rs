@@ -1,38 +1,42 @@
 //! `POST /apply`: makes configurations and groups match a declared state.
 //!
-//! The whole request is first carried out on a copy of the fleet, so invalid input changes nothing.
-//! Then each change is proposed separately, on the condition that its object has not changed since.
+//! All new versions and all edits of groups are one change. Pruned configurations are deleted after it, because a
+//! deletion can take several entries.
 
 #[cfg(test)]
 mod tests;
 
-use ampora_changes::apply::{ApplyStep, plan};
-use ampora_changes::impact::check_limit;
-use ampora_raft::proposal::{DeleteConfiguration, Proposal};
-use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult};
+use std::collections::BTreeSet;
+
+use ampora_changes::apply::{plan, prune_configurations};
+use ampora_changes::{ChangeContext, Planned};
+use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult, PlannedAction, PlannedChange, PlannedKind};
 use ampora_rest::changes::ChangeQuery;
 use axum::Json;
 use axum::extract::{Request, State};
 use serde_json::json;
 
 use crate::Api;
+use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
-use crate::http::route::{OPERATOR, Route};
+use crate::http::route::Route;
+use crate::http::run_change::{Plannable, Ran, run_change};
 use crate::resources::configurations::delete_configuration;
+use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
 /// The multiplier for the usual limit on request bodies. This request holds many versions, so it may have 8 MiB.
 const BODY_LIMIT_FACTOR: usize = 4;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::write(APPLY, OPERATOR, apply)
+        Route::change(APPLY, apply)
             .description(
-                "Checks everything before it changes anything. `max_affected` limits all changes \
-             together. The changes are separate log entries: if the request is interrupted, it \
-             fails with `outcome_unknown`, and sending it again makes the remaining ones. The body \
-             is limited to 8 MiB. Locations of errors count files in the order of their names.",
+                "The new versions and all edits of groups take effect together or not at all, and `max_affected` \
+                 limits them together. Pruned configurations are deleted afterwards. A group is skipped if its \
+                 declared release is quarantined or was withdrawn, or if another cluster is rolling out to it. The \
+                 body is limited to 8 MiB. Locations of errors count files in the order of their names.",
             )
             .example(json!({
                 "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
@@ -50,9 +54,12 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::InvalidYaml,
                 Code::PreconditionFailed,
                 Code::ReservedKey,
+                Code::RolloutOpen,
+                Code::StageEmpty,
                 Code::TooManyAffected,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
+                Code::VersionQuarantined,
             ]),
     ]
 }
@@ -64,60 +71,95 @@ async fn apply(
 ) -> Result<Json<ApplyResult>, Problem> {
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let write = WriteRequest::receive(request, &api, bytes_max).await?;
-    let mut declared_state: ApplyRequest = write.json()?;
-    if declared_state.prune && declared_state.configurations.is_empty() && declared_state.groups.is_empty() {
+    let state: ApplyRequest = write.json()?;
+    if state.prune && state.configurations.is_empty() && state.groups.is_empty() {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail));
     }
-    let planned_ids = declared_state.planned.take();
-    api.backend.read_barrier().await?;
-    let context = api.change_context(write.step_origin());
-    let (steps, mut result) = plan(&context, api.backend.view(), declared_state).await?;
-    check_limit(result.affected, query.max_affected)?;
-    let is_unplanned = |step: &&ApplyStep| planned_ids.as_ref().is_some_and(|ids| !ids.contains(&step.change.id));
-    if let Some(step) = steps.iter().find(is_unplanned) {
-        let detail = format!("the {} {} was changed after the plan was made", step.change.kind, step.change.name);
-        return Err(Problem::new(Code::PreconditionFailed, detail));
-    }
-    result.dry_run = query.is_dry_run();
-    let total = steps.len();
-    for (steps_done, step) in steps.into_iter().enumerate() {
-        if !result.dry_run
-            && let Err(problem) = propose_step(&api, &write, &step).await
-        {
-            return Err(interruption_error(problem, steps_done, total));
+    let selectors = state.groups.iter().flat_map(|(name, group)| group_selectors(group, &format!("/groups/{name}")));
+    let selectors = selectors.collect();
+    authorize_change(&api, selectors, write.caller.role).await?;
+    let declared = Declared { query: query.with_plan_overrides(state.now.clone(), state.replaces.clone()), state };
+    let (effect, result) = match run_change(&api, &write, &declared, declared.query.is_dry_run()).await? {
+        Ran::Tried(planned, result) => (planned.effect, ApplyResult { dry_run: true, ..result }),
+        Ran::Made(made) => {
+            let result = made.report.unwrap_or_else(|| declared.left_to_prune(&api));
+            (made.effect, delete_pruned(&api, &write, result).await?)
         }
-        result.changes.push(step.change);
-    }
-    Ok(Json(result))
+    };
+    Ok(Json(ApplyResult { affected: effect.changed, disconnected: effect.offline, effect, ..result }))
 }
 
-async fn propose_step(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<(), Problem> {
-    let mut write = request.clone();
-    let key = request.origin.idempotency.as_ref();
-    write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &step.change.id));
-    for proposal in step.proposals.iter().cloned() {
-        if let Proposal::DeleteConfiguration(DeleteConfiguration { name }) = &proposal {
-            delete_configuration(api, &write, name).await?;
-            continue;
-        }
-        let outcome = if matches!(proposal, Proposal::StageBody(_)) {
-            api.backend.submit(write.step_origin(), proposal).await?.outcome
-        } else {
-            write.submit(api, proposal).await?
-        };
-        outcome.check()?;
-    }
-    Ok(())
+/// A request to reach a declared state.
+struct Declared {
+    state: ApplyRequest,
+    query: ChangeQuery,
 }
 
-/// Returns the error for a request that failed after `done` of `total` changes.
-///
-/// If any change was made, the code becomes `outcome_unknown`, because other codes mean that nothing changed.
-fn interruption_error(problem: Problem, done: usize, total: usize) -> Problem {
-    if done == 0 {
-        return problem;
+impl Declared {
+    /// Returns `true` if the request has no list of planned changes, or the list has this one.
+    fn allows(&self, change: &PlannedChange) -> bool {
+        self.state.planned.as_ref().is_none_or(|ids| ids.contains(&change.id))
     }
-    let detail = format!("stopped after {done} of {total} changes: {}", problem.detail());
-    Problem::new(Code::OutcomeUnknown, detail)
+
+    /// Returns the deletions that an interrupted request with the same idempotency key has left undone.
+    fn left_to_prune(&self, api: &Api) -> ApplyResult {
+        let mut result = ApplyResult::default();
+        if self.state.prune {
+            let listed: BTreeSet<_> = self.state.configurations.keys().cloned().collect();
+            prune_configurations(&api.backend.view().fleet, &listed, &mut result);
+            result.changes.retain(|change| self.allows(change));
+        }
+        result
+    }
+}
+
+impl Plannable for Declared {
+    type Report = ApplyResult;
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
+        let (planned, mut result) = plan(context, view, self.state.clone(), &self.query).await?;
+        // A configuration that was still needed in the dry run may be free by now. The next request deletes it.
+        result.changes.retain(|change| {
+            let was_needed = is_pruned_configuration(change) && !self.allows(change);
+            let name = &change.name;
+            result.warnings.extend(was_needed.then(|| format!("the configuration {name} is kept, as planned")));
+            !was_needed
+        });
+        if let Some(change) = result.changes.iter().find(|change| !self.allows(change)) {
+            let detail = format!("the {} {} was changed after the plan was made", change.kind, change.name);
+            return Err(Problem::new(Code::PreconditionFailed, detail));
+        }
+        Ok((planned, result))
+    }
+}
+
+fn is_pruned_configuration(change: &PlannedChange) -> bool {
+    change.kind == PlannedKind::Configuration && change.action == PlannedAction::Delete
+}
+
+/// Deletes the configurations that `result` lists. One that a group has begun to need is kept, with a warning.
+async fn delete_pruned(api: &Api, request: &WriteRequest, mut result: ApplyResult) -> Result<ApplyResult, Problem> {
+    for change in std::mem::take(&mut result.changes) {
+        if is_pruned_configuration(&change) {
+            let mut write = request.clone();
+            let key = request.origin.idempotency.as_ref();
+            write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &change.id));
+            match delete_configuration(api, &write, &change.name).await {
+                Err(problem) if problem.code() == Code::ConfigurationInUse => {
+                    result.warnings.push(format!("the configuration {} is kept: {}", change.name, problem.detail()));
+                    continue;
+                }
+                // Other codes would tell the caller that nothing has changed.
+                Err(problem) if problem.code() != Code::ConfigurationNotFound => {
+                    let detail =
+                        format!("all is applied, but pruning stopped at {}: {}", change.name, problem.detail());
+                    return Err(Problem::new(Code::OutcomeUnknown, detail));
+                }
+                Ok(()) | Err(_) => {}
+            }
+        }
+        result.changes.push(change);
+    }
+    Ok(result)
 }

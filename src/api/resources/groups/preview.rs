@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use ampora_changes::groups::parse_version;
 use ampora_changes::names::{parse_group_selector, validate_name};
 use ampora_changes::preview::FleetComparison;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{Assign, Origin, PutGroup};
-use ampora_raft::records::Pace;
 use ampora_rest::groups::{GroupPreview, PREVIEW_GROUP, PreviewQuery};
 use axum::Json;
 use axum::extract::State;
@@ -38,11 +38,12 @@ pub(super) async fn preview(
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
-    let (selector, role) = (query.selector.as_deref(), reader.caller.role);
-    secret_guessing::authorize(&view.fleet, selector, role, "/query/selector").await?;
-    let edit = proposed_change(&query, &name, view.fleet.group(&name).is_some())?;
+    let role = reader.caller.role;
+    let selectors = query.selector.as_deref().map(|text| ("/query/selector".to_owned(), text));
+    secret_guessing::authorize_change(&api, Vec::from_iter(selectors), role).await?;
+    let edit = proposed_change(&query, &name)?;
     let origin = Origin { actor: Arc::from("preview"), request_id: Arc::from(""), idempotency: None };
-    let fleets = FleetComparison::new(&api.change_context(origin), &view, Arc::clone(&name), edit).await?;
+    let fleets = FleetComparison::new(&api.change_context_for(origin, role), &view, Arc::clone(&name), edit).await?;
     let found = fleets.page(after_uid, page.limit).await;
     let warnings = match fleets.after.group(&name) {
         Some(group) => warnings::of(&api, &fleets.after, group, role).await,
@@ -52,6 +53,7 @@ pub(super) async fn preview(
         applied_index: view.applied_index,
         r#continue: found.next.map(|uid| page.token(uid.as_bytes())),
         disconnected: found.disconnected,
+        effect: fleets.effect,
         items: found.items,
         matched: found.matched,
         name,
@@ -61,42 +63,25 @@ pub(super) async fn preview(
     }))
 }
 
-/// Returns the proposed change, or `None` to preview the current group. `exists` is whether the group `name`
-/// exists already.
-fn proposed_change(query: &PreviewQuery, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
+/// Returns the proposed change, or `None` to preview the current group.
+fn proposed_change(query: &PreviewQuery, name: &Arc<str>) -> Result<Option<PutGroup>, Problem> {
     let is_change = query.selector.is_some() || query.priority.is_some() || query.configuration.is_some();
     if !is_change {
         return Ok(None);
     }
+    let assign = match query.configuration.as_deref() {
+        None => Assign::Keep,
+        Some("") => Assign::Nothing,
+        Some(text) => parse_version(text).ok_or_else(|| {
+            Problem::at(Code::InvalidParameter, "/query/configuration", "configuration must be NAME or NAME@VERSION")
+        })?,
+    };
     let selector = query.selector.as_deref();
     Ok(Some(PutGroup {
         name: Arc::clone(name),
-        revision: None,
         selector: selector.map(|text| parse_group_selector(text, "/query/selector")).transpose()?,
         priority: query.priority,
-        assign: query.configuration.as_deref().map_or(Ok(Assign::Keep), parse_assignment)?,
-        pace: (!exists).then_some(Pace::SlowStart),
-        rendered: None,
+        assign,
+        ..PutGroup::default()
     }))
-}
-
-/// Parses `NAME` or `NAME@VERSION`. An empty string removes the assignment.
-fn parse_assignment(text: &str) -> Result<Assign, Problem> {
-    if text.is_empty() {
-        return Ok(Assign::Nothing);
-    }
-    let (name, version) = match text.split_once('@') {
-        None => (text, None),
-        Some((name, version)) => {
-            let number = version.parse::<u32>().map_err(|_| {
-                Problem::at(
-                    Code::InvalidParameter,
-                    "/query/configuration",
-                    "configuration must be NAME or NAME@VERSION",
-                )
-            })?;
-            (name, Some(number))
-        }
-    };
-    Ok(Assign::Version { configuration: Arc::from(name), version })
 }

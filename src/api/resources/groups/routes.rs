@@ -5,10 +5,10 @@ use ampora_rest::groups::{
 };
 use serde_json::json;
 
-use super::{delete, list, preview, put, rollback, show};
+use super::{change, list, preview, show};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
-use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
+use crate::http::route::{AcrossRegions, Route, VIEWER};
 
 const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
 
@@ -27,7 +27,7 @@ fn routes() -> Vec<Route> {
             .returns(200, "The group")
             .response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
-        describe_change(Route::write(PUT_GROUP, OPERATOR, put))
+        describe_change(Route::change(PUT_GROUP, change::put))
             .description(
                 "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
                  an omitted `version` means the currently newest one. New groups default to slow \
@@ -51,9 +51,9 @@ fn routes() -> Vec<Route> {
                 Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),
-        describe_change(Route::write(DELETE_GROUP, OPERATOR, delete))
+        describe_change(Route::change(DELETE_GROUP, change::delete))
             .description("Its agents move to the next matching group.")
-            .response::<DeleteDryRun>(200, "With `dry_run`, the affected agents")
+            .response::<DeleteDryRun>(200, "With `dry_run`, the effect")
             .returns(204, "The resource was deleted"),
         Route::new(PREVIEW_GROUP, VIEWER, preview::preview)
             .description(
@@ -67,6 +67,9 @@ fn routes() -> Vec<Route> {
                 Code::InvalidSelector,
                 Code::ReservedKey,
                 Code::LimitReached,
+                Code::RolloutOpen,
+                Code::StageEmpty,
+                Code::VersionQuarantined,
                 Code::ValidationFailed,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
@@ -79,16 +82,27 @@ fn routes() -> Vec<Route> {
 /// Returns the routes that retry or revert a failed change.
 fn rollback_routes() -> Vec<Route> {
     vec![
-        describe_change(Route::write(LIFT_QUARANTINE, OPERATOR, rollback::lift))
-            .description("The quarantined version is offered again, starting with ten agents.")
+        describe_change(Route::change(LIFT_QUARANTINE, change::lift))
+            .description(
+                "Ends the quarantines of the group, and lets `apply` assign a reverted release again. An assigned \
+                 release that was quarantined is offered again, but never to all agents at once.",
+            )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[Code::NothingQuarantined]),
-        describe_change(Route::write(REVERT_GROUP, OPERATOR, rollback::revert))
-            .description("All agents are reverted at once.")
+        describe_change(Route::change(REVERT_GROUP, change::revert))
+            .description(
+                "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
+                 windows are ignored. A second revert has nothing to return to, unless `to` names a version.",
+            )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
-            .errors(&[Code::NothingToRevert]),
+            .errors(&[
+                Code::ConfigurationNotFound,
+                Code::NothingToRevert,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
     ]
 }
 
@@ -99,5 +113,9 @@ fn describe_change(route: Route) -> Route {
         Code::GroupNotFound,
         Code::InvalidParameter,
         Code::PreconditionFailed,
+        Code::RolloutOpen,
+        Code::StageEmpty,
+        Code::ValidationFailed,
+        Code::VersionQuarantined,
     ])
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ampora_changes::versions::{find_configuration, find_version, read_files};
 use ampora_proto::config::{self, encode_files};
 use ampora_raft::proposal::RegionStep;
-use ampora_raft::records::Grant;
+use ampora_raft::records::{Grant, Role};
 use ampora_regions::wire;
 use ampora_rest::between_regions::{ExportedRollout, IMPORT_ROLLOUT, OPERATOR_HEADER};
 use ampora_rest::changes::ChangeQuery;
@@ -27,7 +27,7 @@ use super::read::OBJECT_BYTES_MAX;
 use super::region_proposal;
 use super::remote::Remote;
 use crate::Api;
-use crate::http::auth::grant;
+use crate::http::auth::{self, grant};
 use crate::http::extract::{TOKEN_SEPARATOR, WriteRequest};
 use crate::http::problem::{Code, Problem};
 
@@ -58,6 +58,8 @@ async fn post_to_region(
     write: &WriteRequest,
     request: endpoint::Request,
 ) -> Result<Map<String, Value>, Problem> {
+    // The region takes the caller for an operator, even in a dry run.
+    auth::authorize(&write.caller, Role::Operator)?;
     let region = &remote.link.name;
     if remote.grant == Grant::Read {
         return Err(grant::read_only_error(&api.own_region()));
@@ -104,11 +106,12 @@ pub(crate) async fn start_rollout(
     let version = find_version(&configuration, rollout.configuration.version)?;
     let number = version.number;
     (rollout.configuration.version, rollout.max_affected) = (Some(number), query.max_affected);
+    (rollout.now, rollout.replaces) = (query.now.clone(), query.replaces.clone());
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));
     let send = |files| {
         let body = ExportedRollout { rollout: rollout.clone(), hash: hash.clone(), files };
-        let query = ChangeQuery { dry_run: Some(query.is_dry_run()), max_affected: None };
+        let query = ChangeQuery { dry_run: Some(query.is_dry_run()), ..ChangeQuery::default() };
         post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };
     let answer = match send(None).await {

@@ -4,32 +4,35 @@
 //! Without this prefix, the version could become the newest one of a local configuration with the same name, and so
 //! reach groups that the invitation does not cover.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use ampora_changes::Safeguards;
 use ampora_changes::files::validate_files;
 use ampora_changes::members::visit_members;
 use ampora_changes::names::{parse_selector, validate_name};
-use ampora_changes::rollouts::plan::to_proposal;
-use ampora_changes::versions::{file_metadata, hash_files, is_stored, staging_proposals, synopsis};
+use ampora_changes::rollouts::plan::to_edit;
+use ampora_changes::versions::{file_metadata, hash_files, is_stored, synopsis};
+use ampora_changes::{ChangeContext, ChangeRequest, OnMissing, Planned};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
-use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
-use ampora_raft::records::{Gate, GateAction, Gates};
+use ampora_raft::proposal::{Assign, CreateVersion, Edit, PutGroup};
+use ampora_raft::records::{Gate, GateAction, Gates, StagedPlan};
 use ampora_rest::between_regions::ExportedRollout;
 use ampora_rest::changes::ChangeQuery;
+use ampora_rest::groups::Assignment;
 use ampora_view::redact;
 use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::start::{RolloutStarter, created_response, preview_response};
+use super::start::start_response;
 use crate::Api;
 use crate::http::auth::grant::InvitedCluster;
+use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::run_change::{Plannable, run_change, stage_files};
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -45,47 +48,111 @@ pub(crate) async fn import(
 ) -> Result<Response, Problem> {
     let ExportedRollout { rollout, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
+    let query = query.with_plan_overrides(rollout.now.clone(), rollout.replaces.clone());
     if query.max_affected.is_none() && !query.is_dry_run() {
-        return Err(Problem::at(
-            Code::ValidationFailed,
-            "/max_affected",
-            "a rollout in another region needs max_affected",
-        ));
+        let detail = "a rollout in another region needs max_affected";
+        return Err(Problem::at(Code::ValidationFailed, "/max_affected", detail));
     }
-    api.backend.read_barrier().await?;
-    let fleet = api.backend.view().fleet;
-    if let Some(outcome) = write.earlier_outcome(&fleet)? {
-        return created_response(&api, outcome);
-    }
-    let mut start = to_proposal(&rollout, api.backend.now().wall_time)?;
-    check_plan(&start, rollout.allow_missing)?;
-    check_members(&fleet, &invited, &start).await?;
-    let comment = format!("{}@{} of {}", start.configuration, start.version.take().unwrap_or_default(), invited.name);
-    let name = format!("{}.{}", invited.name, start.configuration);
-    start.configuration = validate_name(&name, "").map_err(|_| {
+    let query = query.with_max_affected(invited.invitation.max_affected.map(|max| max as usize));
+    let start = to_edit(&rollout, api.backend.now().wall_time)?;
+    check_plan(&start, &query, rollout.allow_missing)?;
+    let Assignment { name, version } = rollout.configuration;
+    let comment = format!("{name}@{} of {}", version.unwrap_or_default(), invited.name);
+    let name = format!("{}.{name}", invited.name);
+    let configuration = validate_name(&name, "").map_err(|_| {
         Problem::at(Code::ValidationFailed, "/configuration/name", format!("the name {name} is too long"))
     })?;
-    let starter = RolloutStarter { api: &api, write: &write, safeguards: Safeguards { query, allow_missing: false } };
-    if let Some(encoded) = files {
-        check_destination(&fleet, &invited.name, &name)?;
+    let mut import = Import { invited, query, start, configuration, hash, new_version: None };
+    let Some(encoded) = files else {
+        return start_response(&api, run_change(&api, &write, &import, import.query.is_dry_run()).await?).await;
+    };
+    api.backend.read_barrier().await?;
+    let (version, files) = import.read_version(&api.backend.view().fleet, &encoded, comment).await?;
+    import.new_version = Some((version.clone(), files.clone()));
+    let tried = run_change(&api, &write, &import, true).await?;
+    if !import.query.is_dry_run() {
+        stage_files(&api, &write, version.hash, &files).await?;
+        write.submit_audited_step(&api, version.into()).await?;
+    }
+    start_response(&api, tried).await
+}
+
+/// The request of an invited cluster for a rollout.
+struct Import {
+    invited: InvitedCluster,
+    query: ChangeQuery,
+    /// The edit that starts the rollout. It still names the version as the calling cluster does.
+    start: PutGroup,
+    /// The name of the configuration in this cluster.
+    configuration: Arc<str>,
+    /// The SHA-256 of the files, in hexadecimal.
+    hash: String,
+    /// The version to create, if the request has files.
+    new_version: Option<(CreateVersion, Files)>,
+}
+
+impl Import {
+    /// Decodes and validates the files of the request.
+    async fn read_version(
+        &self,
+        fleet: &Fleet,
+        encoded: &str,
+        comment: String,
+    ) -> Result<(CreateVersion, Files), Problem> {
+        check_destination(fleet, &self.invited.name, &self.configuration)?;
         let files = STANDARD.decode(encoded).ok().and_then(|bytes| config::decode_files(bytes.into()).ok());
-        let files = files.filter(|files| hex::encode(config::hash(files)) == hash);
+        let files = files.filter(|files| hex::encode(config::hash(files)) == self.hash);
         let files =
             files.ok_or_else(|| Problem::at(Code::ValidationFailed, "/files", "the files do not have this hash"))?;
-        return store_version(&starter, start, files, &comment).await;
+        validate_files(&files, false).await?;
+        let version = CreateVersion {
+            configuration: Arc::clone(&self.configuration),
+            hash: hash_files(fleet, &files),
+            files: file_metadata(&files),
+            synopsis: synopsis(&files).await?,
+            comment: comment.into(),
+            after: None,
+        };
+        Ok((version, files))
     }
-    let own_hash = hex::FromHex::from_hex(&hash).ok().map(|digest| fleet.meta().hash_key.config_hash(digest));
-    let version = fleet
-        .configuration(&name)
-        .and_then(|stored| stored.versions.iter().rfind(|version| Some(version.hash) == own_hash));
-    let version = version
-        .ok_or_else(|| Problem::new(Code::VersionNotFound, format_args!("{name} has no version with this hash")))?;
-    start.version = Some(version.number);
-    starter.run(start).await
+
+    /// Returns the number of the stored version with the hash of the request.
+    fn stored_version(&self, fleet: &Fleet) -> Result<u32, Problem> {
+        let name = &self.configuration;
+        let own_hash = hex::FromHex::from_hex(&self.hash).ok().map(|digest| fleet.meta().hash_key.config_hash(digest));
+        let mut versions = fleet.configuration(name).into_iter().flat_map(|stored| &stored.versions);
+        let number = versions.rfind(|version| Some(version.hash) == own_hash).map(|version| version.number);
+        number.ok_or_else(|| Problem::new(Code::VersionNotFound, format_args!("{name} has no version with this hash")))
+    }
+}
+
+impl Plannable for Import {
+    type Report = ();
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ()), Problem> {
+        let fleet = &view.fleet;
+        check_group(fleet, &self.invited, &self.start).await?;
+        let mut request = ChangeRequest::new(Vec::new(), &self.query)?;
+        request.change.cluster = Some(Arc::clone(&self.invited.name));
+        request.safeguards.on_missing = OnMissing::Refuse;
+        let number = if let Some((version, files)) = &self.new_version {
+            request.change.edits.push(Edit::CreateVersion(version.clone()));
+            request.new_files.extend((!is_stored(fleet, version.hash)).then(|| (version.hash, files.clone())));
+            None
+        } else {
+            Some(self.stored_version(fleet)?)
+        };
+        let assign = Assign::version(Arc::clone(&self.configuration), number);
+        request.change.edits.push(Edit::PutGroup(PutGroup { assign, ..self.start.clone() }));
+        Ok((context.plan(view, request).await?, ()))
+    }
 }
 
 /// Refuses a plan that weakens the checks of this cluster, and selectors that would reveal redacted labels.
-fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> {
+fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Result<(), Problem> {
+    if query.now.is_some() {
+        return Err(Problem::at(Code::RegionForbidden, "/now", "another cluster cannot declare an emergency"));
+    }
     if allow_missing {
         return Err(Problem::at(
             Code::RegionForbidden,
@@ -93,7 +160,7 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
             "another cluster cannot skip the check of components",
         ));
     }
-    let Some(plan) = &start.plan else {
+    let Some(plan) = own_plan(start) else {
         return Ok(());
     };
     if plan.on_gate == GateAction::Pause {
@@ -128,15 +195,23 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
     Ok(())
 }
 
-/// Checks all members of the group against the invitation's `selector` and `max_affected`. A member that does not
-/// accept remote configuration may begin to do so at any time.
-async fn check_members(
+fn own_plan(start: &PutGroup) -> Option<&StagedPlan> {
+    start.start.as_ref()?.plan.as_deref()
+}
+
+/// Checks that the rollout follows the group's standing plan, and checks all members against the invitation's `selector`
+/// and `max_affected`. A member that is not affected now may connect, or begin to accept configuration, at any time.
+async fn check_group(
     fleet: &Fleet,
     InvitedCluster { name, invitation }: &InvitedCluster,
-    start: &StartRollout,
+    start: &PutGroup,
 ) -> Result<(), Problem> {
-    let group = &start.group;
-    fleet.group(group).ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
+    let group = &start.name;
+    let stored = fleet.group(group).ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
+    if stored.plan.is_some() && own_plan(start).is_some() {
+        let detail = format!("group {group} has a standing plan, which another cluster must follow: omit the stages");
+        return Err(Problem::at(Code::RegionForbidden, "/stages", detail));
+    }
     let selector = invitation.selector.as_deref().map(|text| parse_selector(text, "/selector")).transpose()?;
     let (mut members, mut matching) = (0_u32, 0_u32);
     visit_members(fleet, group, |agent| {
@@ -182,37 +257,4 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
         Some(_) | None => return Ok(()),
     };
     Err(Problem::at(Code::RegionForbidden, "/configuration/name", detail))
-}
-
-/// Stores a version if its rollout passes all checks, and responds with a rollout preview. A dry run stores nothing.
-async fn store_version(
-    starter: &RolloutStarter<'_>,
-    mut start: StartRollout,
-    files: Files,
-    comment: &str,
-) -> Result<Response, Problem> {
-    let RolloutStarter { api, write, safeguards } = *starter;
-    validate_files(&files, false).await?;
-    let mut view = api.backend.view();
-    let hash = hash_files(&view.fleet, &files);
-    let mut proposals = if is_stored(&view.fleet, hash) { Vec::new() } else { staging_proposals(hash, &files)? };
-    proposals.push(Proposal::CreateVersion(CreateVersion {
-        configuration: start.configuration.clone(),
-        hash,
-        files: file_metadata(&files),
-        synopsis: synopsis(&files).await?,
-        comment: comment.into(),
-        after: None,
-    }));
-    for proposal in &proposals {
-        (view, _) = api.change_context(write.step_origin()).apply_to_copy(&view, proposal)?;
-    }
-    let (_, dry_run) = starter.prepare(&view, &mut start, &BTreeMap::from([(hash, files)])).await?;
-    let dry_run = dry_run.ok_or_else(|| Problem::new(Code::Internal, "the rollout was not tried"))?;
-    if !safeguards.query.is_dry_run() {
-        for proposal in proposals {
-            write.submit_audited_step(api, proposal).await?;
-        }
-    }
-    preview_response(dry_run).await
 }

@@ -5,16 +5,13 @@ mod response;
 mod routes;
 mod stages;
 mod start;
+mod steer;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use ampora_raft::ids::RolloutId;
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
-use ampora_raft::records::Rollout;
-use ampora_rest::rollouts::{AdvanceQuery, LIST_ROLLOUTS, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
+use ampora_raft::outcome::Rejection;
+use ampora_rest::rollouts::{LIST_ROLLOUTS, OPEN, Rollout, RolloutList, RolloutListQuery, RolloutState};
 use ampora_rollouts::phase;
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -23,10 +20,10 @@ pub(crate) use self::import::import;
 pub(crate) use self::response::{plan_body, rollout_body};
 pub(super) use self::routes::RESOURCE;
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::backend::View;
+use crate::http::extract::{PathParams, QueryParams};
 use crate::http::paging::{PageKeys, PageRequest, take};
 use crate::http::problem::{Code, Problem};
-use crate::resources::regions;
 
 /// `GET /rollouts`, the newest first.
 async fn list(
@@ -56,7 +53,7 @@ async fn list(
             match state_filter {
                 None => true,
                 Some(OPEN) => record.is_open(),
-                Some(state) => state == phase::state(&view.fleet, record).as_str(),
+                Some(state) => state == phase::state(record).as_str(),
             }
         });
     let (items, continue_token) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
@@ -77,82 +74,17 @@ async fn list(
 
 /// `GET /rollouts/{id}`.
 async fn show(State(api): State<Api>, PathParams(id): PathParams<String>) -> Result<Json<Rollout>, Problem> {
-    let id = parse_id(&id)?;
-    let view = api.backend.view();
-    let record = view.fleet.rollout(id);
-    let record = record.ok_or(Rejection::UnknownRollout(id))?;
-    let mut body = rollout_body(&view.fleet, record, api.backend.now());
-    body.applied_index = Some(view.applied_index);
-    Ok(Json(body))
+    current_body(&api, parse_id(&id)?).map(Json)
 }
 
-/// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
-async fn pause(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-    write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    propose_command(&api, &id, RolloutCommand::Pause, &write).await
+/// Returns a rollout as this node has it now.
+fn current_body(api: &Api, id: RolloutId) -> Result<Rollout, Problem> {
+    body_in(api, &api.backend.view(), id)
 }
 
-/// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
-async fn resume(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-    write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    propose_command(&api, &id, RolloutCommand::Resume, &write).await
-}
-
-/// `POST /rollouts/{id}/rollback`: restores the previous version.
-async fn rollback(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-    write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    propose_command(&api, &id, RolloutCommand::RollBack, &write).await
-}
-
-/// `POST /rollouts/{id}/advance`: ends the current stage.
-async fn advance(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-    QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
-    write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    propose_command(&api, &id, RolloutCommand::Advance { stage }, &write).await
-}
-
-/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.
-async fn cancel(
-    State(api): State<Api>,
-    PathParams(id): PathParams<String>,
-    write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    propose_command(&api, &id, RolloutCommand::Cancel, &write).await
-}
-
-async fn propose_command(
-    api: &Api,
-    id: &str,
-    command: RolloutCommand,
-    write: &WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
-    let rollout = parse_id(id)?;
-    let proposal = match &write.calling_cluster {
-        Some(cluster) => regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command)).into(),
-        None => Proposal::SteerRollout(SteerRollout { rollout, to: command }),
-    };
-    rollout_response(api, write.submit(api, proposal).await?)
-}
-
-/// Responds with the rollout in `outcome`, or converts a rejection to a problem.
-fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<Rollout>, Problem> {
-    let record: Arc<Rollout> = outcome.into_result()?;
-    let view = api.backend.view();
-    let mut body = rollout_body(&view.fleet, &record, api.backend.now());
-    body.applied_index = Some(view.applied_index);
-    Ok(Json(body))
+fn body_in(api: &Api, view: &View, id: RolloutId) -> Result<Rollout, Problem> {
+    let record = view.fleet.rollout(id).ok_or(Rejection::UnknownRollout(id))?;
+    Ok(Rollout { applied_index: Some(view.applied_index), ..rollout_body(&view.fleet, record, api.backend.now()) })
 }
 
 fn parse_id(text: &str) -> Result<RolloutId, Problem> {

@@ -1,12 +1,13 @@
 //! The routes of `/rollouts`.
 
 use ampora_rest::rollouts::{
-    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RolloutPreview,
-    SHOW_ROLLOUT, START_ROLLOUT,
+    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT,
+    ROLL_BACK_ROLLOUT, RolloutPreview, SHOW_ROLLOUT, START_ROLLOUT,
 };
 use serde_json::json;
 
-use super::{advance, cancel, list, pause, resume, rollback, show, start};
+use super::steer::{advance, cancel, pause, pause_all, resume, rollback};
+use super::{list, show, start};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
@@ -37,26 +38,28 @@ fn routes() -> Vec<Route> {
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
             )
             .errors(&[Code::RolloutSettled]),
+        Route::write(PAUSE_ALL_ROLLOUTS, OPERATOR, pause_all)
+            .description("A rollout that may have reached every agent cannot be paused, and keeps its state.")
+            .returns(200, "All open rollouts"),
         describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
-        describe_command(Route::write(ROLL_BACK_ROLLOUT, OPERATOR, rollback))
+        describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback))
             .description(
-                "Connected agents revert immediately, and others when they connect. If there is no \
-             previous version, offers stop and agents keep their current configuration.",
-            )
-            .errors(&[Code::NothingToRevert]),
+                "Every agent that was sent the version returns to what it ran before: connected agents immediately, \
+                 and others when they connect. A dry run answers with the rollout as it would be.",
+            ),
         describe_command(Route::write(ADVANCE_ROLLOUT, OPERATOR, advance))
             .description(
-                "Ends the current stage. The next one opens at once, or when the change window opens. \
+                "Ends the current stage, or batch of slow start. The next one opens at once, or when the change window opens. \
              Before the first stage, removes `start_at`.",
             )
-            .errors(&[Code::GateExceeded, Code::RolloutNotStaged, Code::RolloutPaused, Code::RolloutSettled]),
+            .errors(&[Code::GateExceeded, Code::RolloutPaused, Code::RolloutSettled]),
         describe_command(Route::write(CANCEL_ROLLOUT, OPERATOR, cancel)).errors(&[Code::RolloutStarted]),
         start_route(),
     ]
 }
 
 fn start_route() -> Route {
-    Route::write(START_ROLLOUT, OPERATOR, start::start)
+    Route::change(START_ROLLOUT, start::start)
         .description("Assigns a version to a group in stages, with gates and a schedule.")
         .example(json!({
             "group": "prod",

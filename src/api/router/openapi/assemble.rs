@@ -116,6 +116,9 @@ fn describe_operation(resource: &Resource, route: &Route, schemas: &mut Schemas)
     let mut object = security_fields(route);
     let access = match route.access {
         Access::Open => "Open: needs no token.".to_owned(),
+        Access::Needs(role) if route.has_open_dry_run => {
+            format!("Needs the role `{}`, or `viewer` for a dry run.", role_name(role))
+        }
         Access::Needs(role) => format!("Needs the role `{}`.", role_name(role)),
     };
     let text = match route.text {

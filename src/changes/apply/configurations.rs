@@ -1,0 +1,109 @@
+//! Adds a version to the change for each declared configuration whose files differ from the newest ones.
+
+use ampora_proto::config::Files;
+use ampora_raft::fleet::limits::STAGED_BODIES_MAX;
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::proposal::{CreateVersion, Edit};
+use ampora_rest::apply::PlannedKind;
+use ampora_rest::checks::{Finding, Severity};
+use ampora_rest::configurations::NewVersion;
+use ampora_rest::problem::ProblemDetail;
+use ampora_view::redact::REPLACEMENT;
+
+use super::Planner;
+use super::differences::{file_differences, planned_put};
+use crate::files::{reject_redacted, validate_files};
+use crate::names::validate_name;
+use crate::versions::{Upload, file_metadata, hash_files, is_stored, read_files, synopsis};
+use crate::{ChangeError, hidden};
+
+impl Planner<'_> {
+    /// Adds a version, unless the newest one has files with the same names, types and contents. Returns whether it did.
+    pub(super) async fn add_version(
+        &mut self,
+        name: &str,
+        form: NewVersion,
+        allow_errors: bool,
+    ) -> Result<bool, ChangeError> {
+        let name = validate_name(name, "")?;
+        let Upload { files, comment, allow_empty } = Upload::of(form)?;
+        let files = self.visible(files).await?;
+        let existing = self.with_versions.fleet.configuration(&name).cloned();
+        let newest = existing.as_ref().map_or(0, |existing| existing.newest);
+        let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
+        if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
+            change.details = file_differences(&self.visible_version(version.hash).await?, &files);
+            if change.details.is_empty() {
+                return Ok(false);
+            }
+            change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
+        }
+        change.findings = validate_files(&files, allow_empty).await?;
+        let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, &files)).collect();
+        if !errors.is_empty() && !allow_errors {
+            let detail = format!("collectors would reject the configuration {name}");
+            return Err(ChangeError::Content { detail, errors });
+        }
+        if !self.context.hides_secrets {
+            reject_redacted(self.context.bodies, &self.before.fleet, &name, &files).await?;
+        }
+        let version = CreateVersion {
+            configuration: name,
+            hash: self.add_files(&files)?,
+            files: file_metadata(&files),
+            synopsis: synopsis(&files).await?,
+            comment: comment.into(),
+            after: Some(newest),
+        };
+        (self.with_versions, _) = self.context.apply_to_copy(&self.with_versions, &version.clone().into())?;
+        self.request.change.edits.push(Edit::CreateVersion(version));
+        self.result.changes.push(change);
+        Ok(true)
+    }
+
+    /// Adds the files of a new version to the request, unless they are stored. Returns their hash.
+    fn add_files(&mut self, files: &Files) -> Result<ConfigHash, ChangeError> {
+        let fleet = &self.before.fleet;
+        let hash = hash_files(fleet, files);
+        if is_stored(fleet, hash) {
+            return Ok(hash);
+        }
+        if self.request.new_files.len() >= STAGED_BODIES_MAX {
+            return Err(ChangeError::invalid("", format!("one request can create {STAGED_BODIES_MAX} versions")));
+        }
+        let hash = if self.context.hides_secrets { hidden::hash(fleet, files) } else { hash };
+        self.context.stage(&mut self.with_versions, hash, files)?;
+        self.request.new_files.insert(hash, files.clone());
+        Ok(hash)
+    }
+
+    /// Returns files in the form in which they may be compared and checked for the caller.
+    pub(super) async fn visible(&mut self, files: Files) -> Result<Files, ChangeError> {
+        if !self.context.hides_secrets {
+            return Ok(files);
+        }
+        let files = hidden::files(files).await?;
+        self.has_hidden |= files.iter().any(|file| String::from_utf8_lossy(&file.body).contains(REPLACEMENT));
+        Ok(files)
+    }
+
+    /// Like [`Self::visible`], for the stored or new files with this hash.
+    pub(super) async fn visible_version(&mut self, hash: ConfigHash) -> Result<Files, ChangeError> {
+        match self.request.new_files.get(&hash) {
+            Some(files) => Ok(files.clone()),
+            None => self.visible(read_files(self.context.bodies, hash).await?).await,
+        }
+    }
+}
+
+/// Converts a finding into an error detail that points into the uploaded `files`. Returns `None` unless its
+/// severity is `error`.
+fn error_detail(finding: &Finding, files: &Files) -> Option<ProblemDetail> {
+    let index = files.iter().position(|file| file.name == finding.file)?;
+    (finding.severity == Severity::Error).then(|| ProblemDetail {
+        pointer: Some(format!("/files/{index}/body")),
+        line: Some(finding.line as u64),
+        column: Some(finding.column as u64),
+        detail: finding.message.clone(),
+    })
+}

@@ -1,0 +1,172 @@
+//! Compares the declared groups with the fleet, and plans the change of those that differ.
+//!
+//! `apply` may run every minute, so it must not undo what a gate, an operator or another cluster has done since the
+//! last commit. Such a group is skipped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::proposal::{Assign, Edit, PutGroup};
+use ampora_raft::records::{Group, Pace, ReleaseRef};
+use ampora_rest::apply::{PlannedKind, SkippedGroup};
+use ampora_rest::groups as rest;
+
+use super::differences::{group_differences, planned_deletion, planned_put};
+use super::{Planner, locate_error};
+use crate::groups::{group_version, to_edit};
+use crate::names::validate_name;
+use crate::render::Renderer;
+use crate::{ChangeError, OnMissing, Planned, Safeguards};
+
+/// A declared group that differs from the fleet.
+pub(super) struct DeclaredGroup {
+    put: PutGroup,
+    release: Option<ReleaseRef>,
+}
+
+impl Planner<'_> {
+    /// Returns the groups that must be written. The others are counted as unchanged, or reported as skipped.
+    pub(super) async fn compare_groups(
+        &mut self,
+        forms: BTreeMap<String, rest::PutGroup>,
+    ) -> Result<Vec<DeclaredGroup>, ChangeError> {
+        let fleet = &self.before.fleet;
+        let mut renderer = Renderer::new(self.context, &self.with_versions.fleet, &self.request.new_files);
+        let mut differing = Vec::new();
+        for (name, form) in forms {
+            let locate = || locate_error(PlannedKind::Group, &name);
+            let safeguards = Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
+            let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
+            self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
+            let release = renderer.render_put(&mut put).await.map_err(locate())?.map(|it| it.version);
+            let group = Arc::clone(&put.name);
+            self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
+            let stored = fleet.group(&name);
+            if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
+                self.result.skipped.push(SkippedGroup { group, reason });
+            } else if stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
+                self.result.unchanged += 1;
+            } else if let Some(reason) = self.foreign_rollout(&name) {
+                self.result.skipped.push(SkippedGroup { group, reason });
+            } else {
+                differing.push(DeclaredGroup { put, release });
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(differing)
+    }
+
+    /// Returns the reason to skip a group to which another cluster is rolling out, unless the request replaces that.
+    pub(super) fn foreign_rollout(&self, group: &str) -> Option<String> {
+        let fleet = &self.before.fleet;
+        let open = fleet.open_rollout(group).filter(|open| open.is_active())?;
+        let (id, cluster) = (open.id, fleet.controlling_cluster(open.id)?);
+        (!self.request.change.replaces.contains(&id))
+            .then(|| format!("cluster {cluster} runs rollout {id} in it; wait for its end, or add `--replaces {id}`"))
+    }
+
+    /// Plans the whole change, and describes its groups.
+    pub(super) async fn plan_groups(
+        &mut self,
+        groups: Vec<DeclaredGroup>,
+        deleted: &[Arc<Group>],
+    ) -> Result<Planned, ChangeError> {
+        // A new group may be a renamed one, which must not undo the withdrawal of a release under its old name. Only
+        // the trial shows whether it is.
+        let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
+        let mut planned = self.try_groups(&groups, deleted, &renames).await?;
+        let supposed = renames.len();
+        renames.retain(|name, old| planned.after.fleet.group(name).is_some_and(|new| new.withdrawn == old.withdrawn));
+        if renames.len() < supposed {
+            planned = self.try_groups(&groups, deleted, &renames).await?;
+        }
+        let after = &planned.after.fleet;
+        for DeclaredGroup { put, release } in &groups {
+            let Some(group) = after.group(&put.name) else { continue };
+            let old = self.before.fleet.group(&put.name).map(|old| &**old);
+            let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.revision));
+            // If the request does not list the configuration, its newest version can change after a dry run.
+            change.id.extend(release.as_ref().map(|release| format!("/{}", release.version)));
+            change.details = group_differences(old, group, self.context.hides_secrets);
+            change.affected = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
+            self.result.changes.push(change);
+            let reason = release.as_ref().and_then(|release| withheld(after, group, release));
+            self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
+        }
+        let deletions = deleted.iter().map(|group| planned_deletion(PlannedKind::Group, &group.name, group.revision));
+        self.result.changes.extend(deletions);
+        Ok(planned)
+    }
+
+    /// Plans the change. A group in `renames` keeps the release and the variables that it had under its old name.
+    async fn try_groups(
+        &self,
+        groups: &[DeclaredGroup],
+        deleted: &[Arc<Group>],
+        renames: &BTreeMap<Arc<str>, Arc<Group>>,
+    ) -> Result<Planned, ChangeError> {
+        let mut request = self.request.clone();
+        for DeclaredGroup { put, .. } in groups {
+            request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
+                Some(old) => PutGroup { assign: Assign::Keep, variables: Some(old.variables.clone()), ..put.clone() },
+                None => put.clone(),
+            }));
+        }
+        for group in deleted {
+            let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
+            request.change.edits.push(Edit::DeleteGroup { name, revision });
+        }
+        self.context.plan(self.before, request).await
+    }
+}
+
+/// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
+fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
+    if form.now.is_some() || form.replaces.is_some() {
+        let field = if form.now.is_some() { "now" } else { "replaces" };
+        return Err(ChangeError::invalid(format!("/{field}"), format!("`{field}` belongs to the request, not a group")));
+    }
+    let revision = fleet.group(name).map_or(0, |group| group.revision);
+    let mut put = to_edit(form, validate_name(name, "")?, Some(revision))?;
+    if put.selector.is_none() {
+        return Err(ChangeError::invalid("/selector", "a group needs a selector"));
+    }
+    put.priority.get_or_insert(0);
+    put.pace.get_or_insert(Pace::SlowStart);
+    put.plan.get_or_insert(None);
+    put.variables.get_or_insert_default();
+    if put.assign == Assign::Keep {
+        put.assign = Assign::Nothing;
+    }
+    Ok(put)
+}
+
+/// Returns `true` if a declared edit, which assigns `release`, would leave the group as it is.
+fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> bool {
+    put.selector.as_ref() == Some(&group.selector)
+        && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
+        && put.plan.as_ref() == Some(&group.plan)
+        && put.variables.as_ref().is_none_or(|values| *values == group.variables)
+        && release == group.assigned.as_ref()
+}
+
+/// Returns the reason why a group must not get its declared release.
+fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
+    let fate = if fleet.quarantine(&group.name, release.id).is_some() {
+        "is quarantined"
+    } else if group.withdrawn == Some(release.id) {
+        "was reverted, rolled back or cancelled"
+    } else {
+        return None;
+    };
+    Some(format!("{} {fate}; change it, or run `ampora groups lift {}`", group_version(release), group.name))
+}
+
+/// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
+fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
+    let release = new.release.as_ref().filter(|_| new.put.revision == Some(0))?;
+    let withdrawing = deleted.iter().filter(|old| old.withdrawn == Some(release.id));
+    let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
+    Some((Arc::clone(&new.put.name), Arc::clone(old)))
+}

@@ -1,0 +1,49 @@
+//! Finds the groups and configurations that a declared state does not list.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::Group;
+use ampora_rest::apply::{ApplyResult, PlannedKind, SkippedGroup};
+
+use super::Planner;
+use super::differences::planned_deletion;
+use crate::ChangeError;
+
+impl Planner<'_> {
+    /// Returns the groups to delete. A group to which another cluster is rolling out is skipped.
+    pub(super) fn unlisted_groups(&mut self, listed: &BTreeSet<String>) -> Vec<Arc<Group>> {
+        let mut deleted = Vec::new();
+        for group in self.before.fleet.groups(None).filter(|group| !listed.contains(&*group.name)) {
+            match self.foreign_rollout(&group.name) {
+                Some(reason) => self.result.skipped.push(SkippedGroup { group: Arc::clone(&group.name), reason }),
+                None => deleted.push(Arc::clone(group)),
+            }
+        }
+        deleted
+    }
+
+    /// Refuses a declared group whose configuration is not listed. `after` has only listed and skipped groups.
+    pub(super) fn check_assigned_are_listed(&self, after: &Fleet, listed: &BTreeSet<String>) -> Result<(), ChangeError> {
+        let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
+        for group in after.groups(None).filter(|group| !skipped.contains(&group.name)) {
+            if let Some(assigned) = group.assigned.as_ref().filter(|it| !listed.contains(&*it.configuration)) {
+                let (configuration, group) = (Arc::clone(&assigned.configuration), Arc::clone(&group.name));
+                return Err(ChangeError::PrunesAssigned { configuration, group });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds the deletion of each configuration that is not `listed` to `result`, or a warning if a group still needs it.
+pub fn prune_configurations(fleet: &Fleet, listed: &BTreeSet<String>, result: &mut ApplyResult) {
+    for stored in fleet.configurations(None).filter(|stored| !listed.contains(&*stored.name)) {
+        let name = &stored.name;
+        match stored.versions.iter().find_map(|version| fleet.group_needing(&stored.reference_to(version))) {
+            Some(group) => result.warnings.push(format!("the configuration {name} is kept while group {group} needs it")),
+            None => result.changes.push(planned_deletion(PlannedKind::Configuration, name, stored.newest.into())),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Plans a change. Every request that alters what agents run takes these steps, whether it is a dry run or not.
+
+use std::collections::BTreeMap;
+
+use ampora_proto::config::Files;
+use ampora_raft::consensus::View;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::outcome::{Changed, Rejection};
+use ampora_raft::proposal::{Change, Edit};
+use ampora_rest::changes::{Effect, WouldChange};
+use ampora_rollouts::impact::{Arrivals, Impact};
+
+use crate::checks::{self, StageMatches};
+use crate::effect::Comparison;
+use crate::render::Renderer;
+use crate::scan::AgentScan;
+use crate::{ChangeContext, ChangeError, ChangeRequest, content, hidden};
+
+/// A change that has passed all checks.
+pub struct Planned {
+    /// The change to propose.
+    pub change: Change,
+    /// The files to stage before it.
+    pub new_files: BTreeMap<ConfigHash, Files>,
+    /// A copy of the fleet with the change applied.
+    pub after: View,
+    /// The outcome on that copy.
+    pub outcome: Changed,
+    /// The affected agents.
+    pub impact: Impact,
+    /// The effect, as the API reports it.
+    pub effect: Effect,
+}
+
+impl Planned {
+    /// Returns the affected agents, as a dry run lists them.
+    pub fn would_change(&self) -> WouldChange {
+        let impact = &self.impact;
+        WouldChange { agents: impact.agents.clone(), count: impact.changed, disconnected: impact.offline }
+    }
+}
+
+impl ChangeContext<'_> {
+    /// Renders a change, tries it on a copy of `view`, computes its effect and checks it.
+    ///
+    /// # Errors
+    /// Fails if the fleet would reject the change, or if the change does not pass a check.
+    pub async fn plan(&self, view: &View, mut request: ChangeRequest) -> Result<Planned, ChangeError> {
+        request.change.basis = request.needs_basis().then_some(view.applied_index);
+        let (staged, with_versions) = self.add_versions(view, &request)?;
+        let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
+        for edit in &mut request.change.edits {
+            renderer.render_edit(edit).await?;
+            tokio::task::consume_budget().await;
+        }
+        let (after, outcome) = self.try_with_arrivals(&staged, &mut request.change).await?;
+        // A dry run must also fail if the change is too large for the log.
+        request.change.clone().split(0)?;
+
+        let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
+        let (impact, matches) = measure(&comparison).await;
+        checks::check_limits(&request, &impact)?;
+        matches.check(&comparison)?;
+        let mut effect = comparison.effect(self, &impact);
+        effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
+        // Another cluster must not learn the values of this one from a preview.
+        let hides_values = self.hides_secrets || request.change.cluster.is_some();
+        let ChangeRequest { change, new_files, .. } = request;
+        content::describe(self.bodies, &view.fleet, &after.fleet, &impact, &new_files, hides_values, &mut effect).await;
+        let states_values = |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
+        if self.hides_secrets && change.edits.iter().any(states_values) {
+            effect.notes.push(hidden::NOTE.to_owned());
+        }
+        Ok(Planned { change, new_files, after, outcome, impact, effect })
+    }
+
+    /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
+    fn add_versions(&self, view: &View, request: &ChangeRequest) -> Result<(View, View), ChangeError> {
+        let mut staged = view.clone();
+        for (hash, files) in &request.new_files {
+            self.stage(&mut staged, *hash, files)?;
+        }
+        let mut with_versions = staged.clone();
+        for edit in &request.change.edits {
+            if let Edit::CreateVersion(version) = edit {
+                (with_versions, _) = self.apply_to_copy(&with_versions, &version.clone().into())?;
+            }
+        }
+        Ok((staged, with_versions))
+    }
+
+    /// Applies a change to a copy of `view`. If it moves agents between groups, their arrivals are added to it first.
+    async fn try_with_arrivals(&self, view: &View, change: &mut Change) -> Result<(View, Changed), ChangeError> {
+        let tried = self.try_change(view, change)?;
+        let (before, after) = (&view.fleet, &tried.0.fleet);
+        if !may_move_agents(before, after) {
+            return Ok(tried);
+        }
+        let mut arrivals = Arrivals::default();
+        let mut scan = AgentScan::of_change(before, after, None);
+        while let Some(agents) = scan.next().await {
+            for agent in agents {
+                arrivals.add(before, after, agent);
+            }
+        }
+        let own_edits = change.edits.len();
+        change.edits.extend(arrivals.into_edits());
+        if change.edits.len() == own_edits { Ok(tried) } else { self.try_change(view, change) }
+    }
+
+    fn try_change(&self, view: &View, change: &Change) -> Result<(View, Changed), ChangeError> {
+        let (after, outcome) = self.apply_to_copy(view, &change.clone().into()).map_err(|error| {
+            let group = match &error {
+                ChangeError::Rejected(Rejection::VersionQuarantined(group)) => Some(group.clone()),
+                ChangeError::Rejected(Rejection::RolloutOpen { rollout, .. }) => {
+                    view.fleet.rollout(*rollout).map(|open| open.group.clone())
+                }
+                _ => None,
+            };
+            match group {
+                Some(group) => error.in_group(&group),
+                None => error,
+            }
+        })?;
+        Ok((after, outcome.into_result()?))
+    }
+}
+
+/// Returns `true` if a group was created or deleted, or has another selector or priority.
+fn may_move_agents(before: &Fleet, after: &Fleet) -> bool {
+    after.changed_groups(before).iter().any(|name| {
+        let [old, new] = [before, after].map(|fleet| fleet.group(name).map(|group| (&group.selector, group.priority)));
+        old != new
+    })
+}
+
+/// Visits the agents that a change may affect, once.
+async fn measure<'a>(comparison: &Comparison<'a>) -> (Impact, StageMatches<'a>) {
+    let (before, after) = (comparison.before, comparison.after);
+    let (mut impact, mut matches) = (Impact::default(), StageMatches::new(comparison));
+    if comparison.groups.is_empty() {
+        for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {
+            impact.add(before, after, agent);
+        }
+        return (impact, matches);
+    }
+    let mut scan = AgentScan::of_change(before, after, None);
+    while let Some(agents) = scan.next().await {
+        for agent in agents {
+            impact.add(before, after, agent);
+            matches.add(after, agent);
+        }
+    }
+    (impact, matches)
+}

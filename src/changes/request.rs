@@ -1,0 +1,94 @@
+//! A change as an operator requests it: its edits before they are rendered, and the checks that it asks for or waives.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_proto::config::Files;
+use ampora_raft::fleet::limits::{DETAIL_BYTES_MAX, GROUPS_MAX};
+use ampora_raft::ids::{ConfigHash, RolloutId};
+use ampora_raft::proposal::{Change, Edit};
+use ampora_rest::changes::ChangeQuery;
+
+use crate::ChangeError;
+
+/// A requested change.
+#[derive(Clone, Debug, Default)]
+pub struct ChangeRequest {
+    /// The change, without renderings, arrivals and basis.
+    pub change: Change,
+    /// The files of the versions that it creates, unless they are stored already.
+    pub new_files: BTreeMap<ConfigHash, Files>,
+    /// The checks of the whole change.
+    pub safeguards: Safeguards,
+    /// The checks of single groups. Their `on_missing` overrides that of the whole change.
+    pub group_safeguards: BTreeMap<Arc<str>, Safeguards>,
+}
+
+/// The checks that a request asks for or waives.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Safeguards {
+    /// The number of connected agents that may be affected. Agents that connect after the check are not counted.
+    pub max_affected: Option<usize>,
+    /// The consequence if connected agents lack components of the release that they get.
+    pub on_missing: OnMissing,
+}
+
+/// The consequence of missing components.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnMissing {
+    /// The change is refused.
+    Refuse,
+    /// The effect has a note. This is for requests that have no way to waive the check.
+    #[default]
+    Note,
+    /// Components are not checked.
+    Ignore,
+}
+
+impl OnMissing {
+    /// Converts the field `allow_missing` of a request.
+    pub fn of(allow_missing: bool) -> Self {
+        if allow_missing { Self::Ignore } else { Self::Refuse }
+    }
+}
+
+impl ChangeRequest {
+    /// Creates a request for some edits, with the limit, the emergency and the replaced rollouts of `query`.
+    ///
+    /// # Errors
+    /// Fails if `now` or `replaces` is not valid.
+    pub fn new(edits: Vec<Edit>, query: &ChangeQuery) -> Result<Self, ChangeError> {
+        let now = query.now.as_deref().map(str::trim);
+        if now.is_some_and(|reason| !(1..=DETAIL_BYTES_MAX).contains(&reason.len())) {
+            let detail = format!("an emergency needs a reason of at most {DETAIL_BYTES_MAX} bytes");
+            return Err(ChangeError::invalid("/now", detail));
+        }
+        let ids = query.replaces.iter().flat_map(|ids| ids.split(','));
+        let replaces: Vec<_> = ids
+            .map(|id| id.trim().parse().map(RolloutId))
+            .collect::<Result<_, _>>()
+            .map_err(|_| ChangeError::invalid("/replaces", "the rollout ID must be a number"))?;
+        if replaces.len() > GROUPS_MAX {
+            return Err(ChangeError::invalid("/replaces", format!("at most {GROUPS_MAX} rollouts can be replaced")));
+        }
+        Ok(Self {
+            change: Change { edits, now: now.map(Arc::from), replaces, ..Change::default() },
+            safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
+            ..Self::default()
+        })
+    }
+
+    /// Returns `true` if planning reads groups that another change could alter, so that the change needs a basis.
+    pub fn needs_basis(&self) -> bool {
+        let is_independent = |edit: &Edit| {
+            matches!(edit, Edit::SetLabels(_) | Edit::Steer { .. } | Edit::PauseAll | Edit::Revert { to: None, .. })
+        };
+        !self.change.edits.iter().all(is_independent)
+    }
+}
+
+impl From<Edit> for ChangeRequest {
+    fn from(edit: Edit) -> Self {
+        Self { change: edit.into(), ..Self::default() }
+    }
+}
