@@ -5,6 +5,7 @@ mod enroll;
 mod history;
 pub(crate) mod live;
 mod request;
+mod rollouts;
 mod rows;
 mod time;
 

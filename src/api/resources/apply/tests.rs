@@ -1,6 +1,12 @@
 //! Tests of `POST /apply`. `tests/cli/directory.rs` covers files and their errors.
 
-use ampora_raft::records::AgentUpdate;
+mod protections;
+mod viewers;
+
+use ampora_raft::fleet::limits::GROUPS_MAX;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::proposal::Step;
+use ampora_raft::records::{AgentUpdate, ConfigStatus};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -39,6 +45,7 @@ async fn app() -> (TestApp, Value) {
         "groups": {"a": group("env=a", "edge"), "b": group("env=b", "edge")},
     });
     assert_eq!(apply(&app, "", &body).await.ok(200)["affected"], 2);
+    app.answer_offers(&[1, 2].map(InstanceUid::from_u128), ConfigStatus::Applied, "");
     (app, body)
 }
 
@@ -69,17 +76,61 @@ async fn resumes_a_partly_applied_plan_and_rejects_unplanned_changes() {
     body["planned"] = field_of_changes(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
     app.upload_version("edge", "a: 2").await;
     assert_eq!(field_of_changes(&apply(&app, "", &body).await.ok(200), "name"), ["a", "b"]);
-    app.write(Method::POST, "/groups/b/revert").send().await.ok(200);
+    app.write(Method::PUT, "/groups/b").json(&json!({"priority": 1})).send().await.ok(200);
     apply(&app, "", &body).await.problem(412, "precondition_failed");
 }
 
 #[tokio::test]
-async fn the_group_that_gains_agents_is_changed_before_the_group_that_loses_them() {
+async fn groups_can_exchange_their_agents() {
     let (app, mut body) = app().await;
-    body["groups"] = json!({"a": group("env=x", "edge"), "b": group("env=a", "edge"), "c": group("env=b", "edge")});
-    let result = apply(&app, "", &body).await.ok(200);
-    assert_eq!(field_of_changes(&result, "name"), ["c", "b", "a"]);
-    assert_eq!(result["affected"], 0);
+    body["groups"] = json!({"a": group("env=b", "edge"), "b": group("env=a", "edge")});
+    let effect = &apply(&app, "?max_affected=0", &body).await.ok(200)["effect"];
+    assert_eq!(effect["moved"], json!([{"from": "a", "to": "b", "agents": 1}, {"from": "b", "to": "a", "agents": 1}]));
+    assert_eq!(effect["starts"], json!([]));
+}
+
+/// Returns a request for many groups, each with a variable of this size.
+fn many_groups(count: usize, value_bytes: usize) -> Value {
+    let groups = (0..count).map(|number| {
+        let mut group = group(&format!("site={number}"), "edge");
+        group["variables"] = json!({"site": number.to_string(), "padding": "x".repeat(value_bytes)});
+        (format!("site-{number}"), group)
+    });
+    json!({"configurations": {"edge": version("a: ${ampora:site}")}, "groups": Value::from_iter(groups)})
+}
+
+#[tokio::test]
+async fn five_hundred_groups_are_staged_and_take_effect_in_one_entry() {
+    let app = TestApp::new();
+    let (body, index_before) = (many_groups(500, 1_000), app.memory.view().applied_index);
+    assert_eq!(apply(&app, "", &body).await.ok(200)["effect"]["starts"].as_array().unwrap().len(), 500);
+    let view = app.memory.view();
+    assert!(view.applied_index >= index_before + 4, "the files, at least two parts, and the change");
+    assert_eq!(view.fleet.groups(None).filter(|group| group.revision == view.applied_index).count(), 500);
+    assert_eq!(apply(&app, "", &body).await.ok(200)["unchanged"], 501);
+    assert_eq!(app.memory.view().applied_index, view.applied_index);
+}
+
+#[tokio::test]
+async fn a_change_that_is_too_large_is_refused_whole() {
+    let app = TestApp::new();
+    let index_before = app.memory.view().applied_index;
+    let groups = (0..=GROUPS_MAX).map(|number| (format!("g{number}"), json!({"selector": format!("site={number}")})));
+    let body = json!({"configurations": {"edge": version("a: 1")}, "groups": Value::from_iter(groups)});
+    let refused = apply(&app, "", &body).await.json();
+    assert_eq!([&refused["code"], &refused["detail"]], ["limit_reached", "there can be at most 1000 groups"]);
+    assert_eq!(app.memory.view().applied_index, index_before);
+}
+
+#[tokio::test]
+async fn a_replayed_request_does_not_undo_a_later_change() {
+    let (app, mut body) = app().await;
+    body["groups"]["a"]["priority"] = json!(1);
+    let send = || app.write(Method::POST, "/apply").header("idempotency-key", "k").json(&body).send();
+    assert_eq!(field_of_changes(&send().await.ok(200), "name"), ["a"]);
+    app.write(Method::PUT, "/groups/a").json(&json!({"priority": 2})).send().await.ok(200);
+    assert!(send().await.ok(200)["effect"]["notes"].to_string().contains("an earlier attempt"));
+    assert_eq!(app.get("/groups/a").await.ok(200)["priority"], 2);
 }
 
 #[tokio::test]
@@ -94,6 +145,9 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
     assert_eq!(field_of_changes(&result, "action"), ["create", "update", "delete"]);
     assert!(result["warnings"].to_string().contains("edge is kept"));
     body["groups"]["a"]["pace"] = json!("all-at-once");
+    let result = apply(&app, "", &body).await.ok(200);
+    assert!(result["warnings"].to_string().contains("edge is kept"), "it is the way back while the gates watch");
+    app.take_step("a", Step::End);
     apply(&app, "", &body).await.ok(200);
     app.get("/configurations/edge").await.problem(404, "configuration_not_found");
 }

@@ -10,6 +10,7 @@ use crate::testing::{TestApp, TestResponse};
 mod changes;
 mod components;
 mod kinds;
+mod plans;
 mod variables;
 
 async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {
@@ -28,6 +29,7 @@ async fn group_has_all_fields_and_current_counts() {
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
     app.report_config(agents[2], hash, ConfigStatus::Applying, "");
+    app.plan_rollouts();
     let response = app.get("/groups/prod").await;
     let group = response.ok(200);
     let reference = json!({"name": "edge", "version": 1, "hash": hash});
@@ -39,6 +41,8 @@ async fn group_has_all_fields_and_current_counts() {
         "priority": 10,
         "configuration": reference,
         "pace": "all-at-once",
+        "plan": null,
+        "latest_rollout": rollouts["items"][0]["id"],
         "revision": group["revision"],
         "settled": reference,
         "next": null,

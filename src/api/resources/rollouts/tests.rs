@@ -2,9 +2,8 @@
 
 mod start;
 
-use ampora_raft::ids::RolloutId;
-use ampora_raft::proposal::{NoteRollouts, Proposal, RolloutNote};
-use ampora_raft::records::{ConfigStatus, RolloutCounts, RolloutState};
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::ConfigStatus;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -36,18 +35,6 @@ async fn assign_version(app: &TestApp, version: u32, pace: &str) -> Value {
 async fn send_command(app: &TestApp, id: &str, action: &str) -> TestResponse {
     let path = format!("/rollouts/{id}/{action}");
     app.write(Method::POST, &path).send().await
-}
-
-fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
-    app.apply(Proposal::NoteRollouts(NoteRollouts {
-        notes: vec![RolloutNote {
-            rollout: RolloutId(id.parse().unwrap()),
-            seen: RolloutState::Running,
-            counts,
-            is_over: false,
-            stages: Vec::new(),
-        }],
-    }));
 }
 
 #[tokio::test]
@@ -98,9 +85,9 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
         "login at https://ada:hunter22@10.0.0.2 failed",
     ];
     for (number, text) in (1..).zip(texts) {
-        let uid = ampora_raft::ids::InstanceUid::from_u128(number);
-        app.report_config(uid, hash, ConfigStatus::Failed, text);
+        app.report_config(InstanceUid::from_u128(number), hash, ConfigStatus::Failed, text);
     }
+    app.plan_rollouts();
     let id = group["rollout"].as_str().unwrap();
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     assert_eq!(body["counts"]["failed"], 3);
@@ -122,11 +109,12 @@ async fn a_rollout_is_soaking_once_all_agents_have_confirmed() {
         body["state"].clone()
     };
     assert_eq!(state().await, "running");
-    let mut counts = RolloutCounts { agents: 3, confirmed: 2, ..RolloutCounts::default() };
-    record_counts(&app, id, counts);
+    let agents = [1, 2, 3].map(InstanceUid::from_u128);
+    app.answer_offers(&agents[..2], ConfigStatus::Applied, "");
+    app.plan_rollouts();
     assert_eq!(state().await, "running");
-    counts.confirmed = 3;
-    record_counts(&app, id, counts);
+    app.answer_offers(&agents[2..], ConfigStatus::Applied, "");
+    app.plan_rollouts();
     assert_eq!(state().await, "soaking");
 }
 
@@ -139,6 +127,11 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     let paused = send_command(&app, &id, "pause").await.ok(200);
     assert_eq!((&paused["state"], &paused["reason"]), (&json!("paused"), &json!("paused by operator")));
     assert_eq!(send_command(&app, &id, "resume").await.ok(200)["state"], "running");
+    let all = app.write(Method::POST, "/rollouts/pause").send().await.ok(200);
+    assert_eq!([&all["items"][0]["id"], &all["items"][0]["state"]], [&id, "paused"]);
+    let dry_run = send_command(&app, &id, "rollback?dry_run=true").await.ok(200);
+    assert_eq!(dry_run["effect"]["ends"][0]["state"], "rolling_back");
+    assert_eq!(app.get(&format!("/rollouts/{id}")).await.ok(200)["state"], "paused");
     let rolled_back = send_command(&app, &id, "rollback").await.ok(200);
     assert_eq!(rolled_back["state"], "rolling_back");
     let group = app.get("/groups/prod").await.ok(200);

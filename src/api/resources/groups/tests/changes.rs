@@ -1,7 +1,7 @@
 //! Tests of slow start, quarantine, revert and preview.
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{MoveRollout, Proposal, RolloutMove};
+use ampora_raft::proposal::Step;
 use ampora_raft::records::ConfigStatus;
 use http::Method;
 use serde_json::{Value, json};
@@ -20,26 +20,11 @@ async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
     }
     let body = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}});
     put_group(&app, "prod", body).await.ok(201);
-    for uid in &agents {
-        app.report_config(*uid, &hashes[0], ConfigStatus::Applied, "");
-    }
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
     let body = json!({"pace": "slow-start", "configuration": {"name": "edge", "version": 2}});
     put_group(&app, "prod", body).await.ok(200);
     (app, agents, hashes)
 }
-
-/// Applies one step to the rollout of the group `prod`, as the rollout task would.
-fn advance_rollout(app: &TestApp, to: RolloutMove) {
-    let group = "prod".into();
-    let seen = {
-        use crate::http::backend::Backend;
-        app.memory.view().fleet.rollout("prod").unwrap().revision
-    };
-    app.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));
-}
-
-/// The rollout step that offers the new version to all six agents.
-const FULL_BATCH: RolloutMove = RolloutMove::Batch { threshold: u64::MAX, size: 6 };
 
 /// Returns the `why` field of the agent's configuration state, and the whole state.
 async fn config_reason(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
@@ -86,18 +71,18 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     let (why, config) = config_reason(&app, agents[0]).await;
     assert_eq!(why, "waiting");
     assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
-    advance_rollout(&app, FULL_BATCH);
+    app.open_to_all("prod", 6);
     assert_eq!(config_reason(&app, agents[0]).await.0, "applying");
-    app.report_config(agents[0], &hashes[1], ConfigStatus::Failed, "password=hunter2 refused");
+    app.answer_offers(&agents[..1], ConfigStatus::Failed, "password=hunter2 refused");
     let (why, config) = config_reason(&app, agents[0]).await;
     assert_eq!(why, "failed");
     let hint = config["hint"].as_str().unwrap();
     assert!(hint.contains("refused") && !hint.contains("hunter2"), "{hint}");
+    app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["window"]["agents"], &group["window"]["failed"]), (&json!(6), &json!(1)));
-    for uid in &agents[1..3] {
-        app.report_config(*uid, &hashes[1], ConfigStatus::Failed, "no");
-    }
+    app.answer_offers(&agents[1..3], ConfigStatus::Failed, "no");
+    app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["quarantined"]["hash"], json!(hashes[1]));
     assert_eq!((&group["quarantined"]["failures"], &group["failed"]), (&json!(3), &json!(3)));
@@ -113,12 +98,10 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
 
 #[tokio::test]
 async fn revert_works_once_and_supports_dry_run() {
-    let (app, agents, hashes) = app_with_rollout().await;
-    advance_rollout(&app, FULL_BATCH);
-    for uid in &agents {
-        app.report_config(*uid, &hashes[1], ConfigStatus::Applied, "");
-    }
-    advance_rollout(&app, RolloutMove::Settle);
+    let (app, agents, _) = app_with_rollout().await;
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    app.take_step("prod", Step::Settle);
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["previous"]["version"]), (&json!(2), &json!(1)));
     let dry_run = post_action(&app, "revert?dry_run=true").await;
@@ -132,19 +115,20 @@ async fn revert_works_once_and_supports_dry_run() {
 
 #[tokio::test]
 async fn a_revert_counts_agents_that_the_change_has_reached() {
-    let (app, agents, hashes) = app_with_rollout().await;
-    advance_rollout(&app, FULL_BATCH);
-    app.report_config(agents[0], &hashes[1], ConfigStatus::Applied, "");
+    let (app, agents, _) = app_with_rollout().await;
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
     let dry_run = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(dry_run["would_change"], json!({"count": 1, "agents": [agents[0]], "disconnected": 0}));
 }
 
 #[tokio::test]
 async fn group_deletion_counts_agents_that_get_another_configuration() {
-    let (app, _, _) = app_with_rollout().await;
+    let (app, agents, _) = app_with_rollout().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
     put_group(&app, "rest", body).await.ok(201);
-    advance_rollout(&app, FULL_BATCH);
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
     let delete = |query: &str| app.write(Method::DELETE, &format!("/groups/prod?{query}")).send();
     let dry_run = delete("dry_run=true").await.ok(200);
     assert_eq!(dry_run["would_change"]["count"], 0, "both groups have the same target");

@@ -55,16 +55,21 @@ async fn the_hash_covers_the_rendered_files() {
 async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     let (app, good) = app().await;
     let agents = [1, 2, 3].map(|n| app.add_agent(n, &[("env", "prod")]));
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
     let mut body = variables_for("nowhere");
     body["pace"] = json!("slow-start");
     let bad = put_group(&app, "prod", body).await.ok(200);
     assert_eq!(bad["settled"], good["settled"]);
     let hash = bad["next"]["hash"].as_str().unwrap();
-    for uid in agents {
-        app.report_config(uid, hash, ConfigStatus::Failed, "no such site");
-    }
+    app.open_to_all("prod", 3);
+    app.answer_offers(&agents, ConfigStatus::Failed, "no such site");
+    app.plan_rollouts();
     let quarantined = app.get("/groups/prod").await.ok(200);
     assert_eq!(quarantined["quarantined"]["hash"], hash);
+    let retry = json!({"variables": {"site": "bergen", "word": "hunter22"}, "pace": "all-at-once"});
+    let retry = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&retry).send().await.ok(200);
+    assert_eq!(retry["effect"]["starts"][0]["plan"], "slow-start");
+    assert!(retry["effect"]["notes"].to_string().contains("so the rollout uses slow start"), "{retry}");
     let reverted = app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
     for field in ["configuration", "variables"] {
         assert_eq!(reverted[field], good[field]);
@@ -94,7 +99,7 @@ async fn missing_and_invalid_variables_change_nothing() {
 }
 
 #[tokio::test]
-async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
+async fn an_assignment_matches_its_rendering_if_a_version_is_created_meanwhile() {
     let (app, _) = app().await;
     app.upload_version("edge", "second: ${ampora:site}").await;
     let mut pending_request = Box::pin(put_group(&app, "prod", json!({"configuration": {"name": "edge"}})));

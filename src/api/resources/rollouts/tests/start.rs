@@ -1,11 +1,8 @@
 //! Tests of `POST /rollouts`.
 
-use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{MoveRollout, RolloutMove, StageMove};
 use ampora_raft::records::{AgentUpdate, ReleaseReason};
 
 use super::*;
-use crate::http::backend::Backend;
 
 /// Creates the group `prod`, and returns a request that replaces its first rollout.
 async fn app_and_request() -> (TestApp, Value) {
@@ -33,7 +30,7 @@ async fn an_invalid_plan_is_refused_with_a_pointer_to_the_error() {
         ("/stages", json!(vec![json!({"percent": 100}); 11])),
         ("/stages", json!([{"percent": 50}])),
         ("/stages/0", json!([{"percent": 5, "selector": "*"}])),
-        ("/stages/0/selector", json!([{"selector": "env=lab"}])),
+        ("/stages/0/selector", json!([{"selector": "env=lab"}, {"percent": 100}])),
         ("/stages/1/percent", json!([{"percent": 50}, {"percent": 10}])),
         ("/gates/failed_percent", json!({"failed_percent": 101})),
         ("/start_at", json!("2999-01-01T00:00:00Z")),
@@ -105,15 +102,12 @@ async fn opening_a_stage_and_pausing_at_a_gate_are_listed_as_activity() {
     let (app, mut body) = app_and_request().await;
     body["on_gate"] = json!("pause");
     let rollout = start(&app, "", &body).await.ok(201);
-    app.apply(Proposal::MoveRollout(MoveRollout {
-        group: "prod".into(),
-        seen: app.memory.view().fleet.rollout("prod").unwrap().revision,
-        to: RolloutMove::Stage(StageMove::Open { threshold: u64::MAX, agents: 3, named: Vec::new() }),
-    }));
+    app.open_to_all("prod", 3);
     let hash = rollout["to"]["hash"].as_str().unwrap();
     for uid in (1..=3).map(InstanceUid::from_u128) {
         app.report_config(uid, hash, ConfigStatus::Failed, "no exporter");
     }
+    app.plan_rollouts();
     let activity = app.get("/activity?kind=rollout").await.ok(200);
     for (index, action, message) in
         [(0, "rollout.gate_paused", "3 agents failed"), (1, "rollout.stage_opened", "stage 1 of 1")]
