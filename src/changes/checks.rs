@@ -105,7 +105,8 @@ pub(crate) async fn check_files(
         }
         let on_missing = request.group_safeguards.get(name).unwrap_or(&request.safeguards).on_missing;
         let has_newcomers = || impact.moved.keys().any(|(_, entered)| entered.as_ref() == Some(name));
-        if on_missing == OnMissing::Ignore || !impact.changed_by_group.contains_key(name) || !is_new && !has_newcomers() {
+        if on_missing == OnMissing::Ignore || !impact.changed_by_group.contains_key(name) || !is_new && !has_newcomers()
+        {
             continue;
         }
         let rendered = renderer.files_of(name, release).await?;

@@ -44,7 +44,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// `new_files` holds the versions that are not stored yet. No diff shows the value of a variable. With `hides_values`,
 /// the result does not even depend on such a value, or on a secret in the files.
-pub async fn describe(
+pub(crate) async fn describe(
     bodies: &dyn Bodies,
     before: &Fleet,
     after: &Fleet,
@@ -280,11 +280,6 @@ impl<'a> Reader<'a> {
 
 fn label(release: &Release) -> String {
     format!("{}@{}", release.reference.configuration, release.reference.version)
-}
-
-fn redacted(files: &Files) -> Option<Files> {
-    let files = files.iter().map(|file| File { body: redact::body(&file.body).into(), ..file.clone() });
-    Files::new(files.collect()).ok()
 }
 
 /// Returns the names of the collectors in a bridge's effective configuration that it may delete; `None` if the

@@ -60,8 +60,9 @@ impl<'a> Comparison<'a> {
     /// Returns the effect, without the parts that need the files.
     pub(crate) fn effect(&self, context: &ChangeContext<'_>, impact: &Impact) -> Effect {
         let moved = impact.moved.iter();
-        let mut moved: Vec<_> =
-            moved.map(|((from, to), agents)| MovedAgents { from: from.clone(), to: to.clone(), agents: *agents }).collect();
+        let mut moved: Vec<_> = moved
+            .map(|((from, to), agents)| MovedAgents { from: from.clone(), to: to.clone(), agents: *agents })
+            .collect();
         moved.sort_by_key(|moved| Reverse(moved.agents));
         let wall_time = self.before.agreed_wall_time(context.fleet_time).unwrap_or(context.wall_time);
         let groups = self.groups.iter().filter_map(|name| self.after.group(name));
@@ -98,7 +99,9 @@ impl<'a> Comparison<'a> {
         let [settled, next] = [settled, next].map(|release| group_version(&release.reference));
         (!names.is_empty()).then(|| {
             let name = &group.name;
-            format!("no agent of {name} gets the new {names}: {settled} keeps its values, and {next} has no use for them")
+            format!(
+                "no agent of {name} gets the new {names}: {settled} keeps its values, and {next} has no use for them"
+            )
         })
     }
 

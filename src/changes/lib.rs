@@ -7,7 +7,7 @@
 pub mod apply;
 mod checks;
 pub mod components;
-pub mod content;
+mod content;
 mod context;
 pub mod diff;
 mod effect;

@@ -68,7 +68,8 @@ impl ChangeContext<'_> {
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
         let ChangeRequest { change, new_files, .. } = request;
         content::describe(self.bodies, &view.fleet, &after.fleet, &impact, &new_files, hides_values, &mut effect).await;
-        let states_values = |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
+        let states_values =
+            |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(states_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }

@@ -85,7 +85,11 @@ impl<'a> Renderer<'a> {
     }
 
     /// Completes the target of a revert. A version that the group ran before returns with the values that it had then.
-    async fn render_return(&mut self, name: &Arc<str>, to: &mut Assign) -> Result<Option<RenderedVersion>, ChangeError> {
+    async fn render_return(
+        &mut self,
+        name: &Arc<str>,
+        to: &mut Assign,
+    ) -> Result<Option<RenderedVersion>, ChangeError> {
         let fleet = self.fleet;
         let group = fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
         let mut earlier = group.settled.iter().filter(|_| group.next().is_some()).chain(&group.previous);

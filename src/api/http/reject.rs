@@ -15,7 +15,6 @@ impl From<Rejection> for Problem {
             | Rejection::Gap { .. }
             | Rejection::CursorMoved
             | Rejection::NotForOperators
-            | Rejection::StaleRollout(_)
             | Rejection::LeaseBusy { .. }
             | Rejection::StaleLease(_)
             | Rejection::NotUnderLease

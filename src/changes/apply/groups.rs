@@ -36,7 +36,8 @@ impl Planner<'_> {
         let mut differing = Vec::new();
         for (name, form) in forms {
             let locate = || locate_error(PlannedKind::Group, &name);
-            let safeguards = Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
+            let safeguards =
+                Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
             let release = renderer.render_put(&mut put).await.map_err(locate())?.map(|it| it.version);
@@ -125,7 +126,10 @@ impl Planner<'_> {
 fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
     if form.now.is_some() || form.replaces.is_some() {
         let field = if form.now.is_some() { "now" } else { "replaces" };
-        return Err(ChangeError::invalid(format!("/{field}"), format!("`{field}` belongs to the request, not a group")));
+        return Err(ChangeError::invalid(
+            format!("/{field}"),
+            format!("`{field}` belongs to the request, not a group"),
+        ));
     }
     let revision = fleet.group(name).map_or(0, |group| group.revision);
     let mut put = to_edit(form, validate_name(name, "")?, Some(revision))?;

@@ -25,7 +25,11 @@ impl Planner<'_> {
     }
 
     /// Refuses a declared group whose configuration is not listed. `after` has only listed and skipped groups.
-    pub(super) fn check_assigned_are_listed(&self, after: &Fleet, listed: &BTreeSet<String>) -> Result<(), ChangeError> {
+    pub(super) fn check_assigned_are_listed(
+        &self,
+        after: &Fleet,
+        listed: &BTreeSet<String>,
+    ) -> Result<(), ChangeError> {
         let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
         for group in after.groups(None).filter(|group| !skipped.contains(&group.name)) {
             if let Some(assigned) = group.assigned.as_ref().filter(|it| !listed.contains(&*it.configuration)) {
@@ -42,7 +46,9 @@ pub fn prune_configurations(fleet: &Fleet, listed: &BTreeSet<String>, result: &m
     for stored in fleet.configurations(None).filter(|stored| !listed.contains(&*stored.name)) {
         let name = &stored.name;
         match stored.versions.iter().find_map(|version| fleet.group_needing(&stored.reference_to(version))) {
-            Some(group) => result.warnings.push(format!("the configuration {name} is kept while group {group} needs it")),
+            Some(group) => {
+                result.warnings.push(format!("the configuration {name} is kept while group {group} needs it"))
+            }
             None => result.changes.push(planned_deletion(PlannedKind::Configuration, name, stored.newest.into())),
         }
     }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ampora_base::timestamp::parse_rfc3339;
 use ampora_raft::proposal::{Assign, PutGroup, Start};
 use ampora_raft::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
-use ampora_rest::rollout_plans::{GroupPlan, NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
+use ampora_rest::rollout_plans::{
+    GroupPlan, NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday,
+};
 use ampora_rollouts::schedule::is_time_zone;
 use ampora_time::WallTime;
 

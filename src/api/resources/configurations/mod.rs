@@ -17,12 +17,10 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
-    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals,
-    synopsis,
+    Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
-use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
@@ -47,6 +45,7 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{PageRequest, name_contains, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
+use crate::http::run_change::stage_files;
 use crate::http::{auth, precondition};
 
 /// `GET /configurations`.
@@ -215,9 +214,7 @@ async fn create(
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
     let hash = hash_files(&api.backend.view().fleet, &files);
-    if !is_stored(&api.backend.view().fleet, hash) {
-        stage(&api, &write, hash, &files).await?;
-    }
+    stage_files(&api, &write, hash, &files).await?;
     let version = CreateVersion {
         configuration: Arc::clone(&name),
         hash,
@@ -232,12 +229,4 @@ async fn create(
     let configuration = find_configuration(&api.backend.view().fleet, &name)?.clone();
     let body = created_version(&configuration, &version, findings);
     Ok(with_etag(status, body, configuration.newest))
-}
-
-/// Writes the encoded files to the log, one part per entry.
-async fn stage(api: &Api, write: &WriteRequest, hash: ConfigHash, files: &Files) -> Result<(), Problem> {
-    for proposal in staging_proposals(hash, files)? {
-        api.backend.submit(write.step_origin(), proposal).await?.outcome.check()?;
-    }
-    Ok(())
 }

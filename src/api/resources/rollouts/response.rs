@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_changes::groups::group_version;
+use ampora_changes::groups::{group_version, plan_name};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{
     ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutPlan, RolloutState, StageState,
@@ -45,11 +45,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
-        plan: match record.plan {
-            RolloutPlan::SlowStart => rest::RolloutPlan::SlowStart,
-            RolloutPlan::AllAtOnce => rest::RolloutPlan::AllAtOnce,
-            RolloutPlan::Staged(_) => rest::RolloutPlan::Staged,
-        },
+        plan: plan_name(&record.plan),
         reason: Some(reason).filter(|reason| !reason.is_empty()),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage: record.stages.len().checked_sub(1),

@@ -127,7 +127,9 @@ async fn the_rollout_of_another_cluster_ends_only_if_it_is_named() {
         roster: None,
         rollouts: [].into(),
     };
-    app.apply(ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step: RegionStep::Invite(invitation) }.into());
+    app.apply(
+        ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step: RegionStep::Invite(invitation) }.into(),
+    );
     app.upload_version("us.edge", "a: 9").await;
     let (assign, start) = (Assign::version("us.edge", None), Some(Start::default()));
     let start = Edit::PutGroup(PutGroup { name: "prod".into(), assign, start, ..PutGroup::default() });

@@ -15,7 +15,8 @@ const NEXT_WEEK: &str = "2023-11-21T00:00:00.000Z";
 /// `gateway`. `edge@2` uses it too, and `edge@3` does not.
 async fn app() -> (TestApp, [InstanceUid; 2]) {
     let app = TestApp::new();
-    let agents = [(1, "yes"), (2, "no")].map(|(uid, canary)| app.add_agent(uid, &[("env", "prod"), ("canary", canary)]));
+    let agents =
+        [(1, "yes"), (2, "no")].map(|(uid, canary)| app.add_agent(uid, &[("env", "prod"), ("canary", canary)]));
     for text in ["a: ${ampora:gateway}", "b: ${ampora:gateway}", "c: 1"] {
         app.upload_version("edge", text).await;
     }
