@@ -10,7 +10,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::tasks::heavy;
 use ampora_collector::destinations::{self, Destinations};
 use ampora_collector::{bridge, variables};
-use ampora_proto::config::{File, Files};
+use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
 use ampora_raft::records::{ConfigKind, Release};
@@ -19,10 +19,10 @@ use ampora_rest::configurations::DiffOmission;
 use ampora_rollouts::impact::{AgentImpact, Impact, Switch};
 use ampora_view::redact;
 
-use crate::Bodies;
 use crate::diff::{DiffLimits, compare};
 use crate::members::visit_members;
 use crate::versions::read_files;
+use crate::{Bodies, hidden};
 
 /// The maximum size of the files that are read, parsed or compared for one change. Each such use counts.
 const EXAMINED_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
             None => read_files(self.bodies, hash).await.ok(),
         };
         if let Some(plain) = files.take_if(|_| self.hides_values) {
-            files = heavy(move || redacted(&plain)).await.ok().flatten();
+            files = hidden::files(plain).await.ok();
         }
         if files.is_none() {
             self.notes.insert(format!("the files of {} cannot be read, so they are not compared", label(release)));

@@ -23,7 +23,8 @@ pub(crate) fn variables(values: &Variables) -> Variables {
 
 /// Returns the files as a viewer reads them.
 pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
-    let redact_all = move || files.iter().map(|it| File { body: redact::body(&it.body).into(), ..it.clone() }).collect();
+    let redact_all =
+        move || files.iter().map(|it| File { body: redact::body(&it.body).into(), ..it.clone() }).collect();
     collect_files(heavy(redact_all).await.map_err(ChangeError::unchecked)?)
 }
 

@@ -74,7 +74,6 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
         AgentUpdate {
             health: Some(Health {
                 healthy: false,
-                precedes_offer: false,
                 status: Arc::from(error),
                 last_error: Arc::from(error),
                 since: WallTime::ZERO,

@@ -32,7 +32,6 @@ impl TestApp {
     pub(crate) fn report_health(&self, uid: InstanceUid, error: &str) {
         let health = Health {
             healthy: error.is_empty(),
-            precedes_offer: false,
             status: Arc::default(),
             last_error: error.into(),
             since: WALL_TIME,

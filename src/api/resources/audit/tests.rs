@@ -186,7 +186,6 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     });
     let health = Health {
         healthy: true,
-        precedes_offer: false,
         status: "".into(),
         last_error: "".into(),
         since: WallTime::ZERO,

@@ -21,10 +21,10 @@ use ampora_changes::versions::{
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
-use ampora_raft::ids::ConfigHash;
+use ampora_raft::ids::{ConfigHash, ReleaseId};
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
-use ampora_raft::records::{Configuration, Rendering, Role, Version};
+use ampora_raft::records::{Configuration, Release, Role, Version};
 use ampora_rest::configurations::{
     ConfigurationList, ConfigurationListQuery, ConfigurationUser, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, UploadQuery,
     VersionQuery, VersionWithFiles,
@@ -134,15 +134,15 @@ async fn version(
     }
     let mut files = read_files(&api, version.hash).await?;
     let mut metadata = version_body(&configuration.name, version, reader.caller.role);
-    let rendering = find_rendering(&api, version, query.hash.as_deref())?;
+    let release = find_release(&api, version, query.hash.as_deref())?;
     let body = heavy(move || {
-        if let Some(mut rendering) = rendering {
+        if let Some(mut release) = release {
             if !is_raw {
-                secret_variables::mask(&files, &mut rendering.values);
+                secret_variables::mask(&files, &mut release.variables);
             }
-            if let Ok(rendered) = variables::render(&files, &rendering.values) {
+            if let Ok(rendered) = variables::render(&files, &release.variables) {
                 files = rendered;
-                metadata.hash = rendering.hash.to_string();
+                metadata.hash = release.reference.hash.to_string();
             }
         }
         with_files(metadata, &files, is_raw)
@@ -151,8 +151,8 @@ async fn version(
     body.map(Json).map_err(|error| read_error(&error))
 }
 
-/// Returns the variable values that produce the requested `hash` from `version`, if a group still stores them.
-fn find_rendering(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<Rendering>, Problem> {
+/// Returns the release of `version` whose rendered files have the requested `hash`, if it is still stored.
+fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<Release>, Problem> {
     let Some(text) = hash else {
         return Ok(None);
     };
@@ -161,8 +161,7 @@ fn find_rendering(api: &Api, version: &Version, hash: Option<&str>) -> Result<Op
         Problem::at(Code::InvalidParameter, "/query/hash", detail)
     })?;
     let view = api.backend.view();
-    let mut renderings = view.fleet.renderings(ConfigHash(hash));
-    Ok(renderings.find(|found| found.template == version.hash).cloned())
+    Ok(view.fleet.release(ReleaseId::of(version.hash, ConfigHash(hash))).map(|release| (**release).clone()))
 }
 
 /// Looks up a version by its number or as `newest`. `pointer` is the location of `text` in the request.

@@ -7,8 +7,7 @@ use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::{group_version, plan_name};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{
-    ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutPlan, RolloutState, StageState,
-    StagedPlan,
+    ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutState, StageState, StagedPlan,
 };
 use ampora_rest::rollout_plans::{GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday};
 use ampora_rest::rollouts as rest;
