@@ -142,7 +142,6 @@ fn report(number: u64, position: u64) -> SessionOp {
         update: Box::new(AgentUpdate {
             health: Some(Health {
                 healthy,
-                precedes_offer: false,
                 status: if healthy { "StatusOK" } else { "StatusRecoverableError" }.into(),
                 last_error: "".into(),
                 since: WallTime::from_ms(1),

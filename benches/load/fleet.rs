@@ -292,7 +292,6 @@ fn agent_record(n: u128) -> AgentRecord {
         capabilities: 0xffff,
         health: Some(Health {
             healthy: true,
-            precedes_offer: false,
             status: "StatusOK".into(),
             last_error: "".into(),
             since: WallTime::from_ms(1),
@@ -303,6 +302,7 @@ fn agent_record(n: u128) -> AgentRecord {
             status: ConfigStatus::Applied,
             ..ConfigState::default()
         },
+        course: Arc::default(),
         effective: Some(BodyHash([2; 32])),
         components_hash: Some([3; 32].into()),
         components: Some(BodyHash([3; 32])),

@@ -10,7 +10,7 @@ use ampora_raft::effect::Effect;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, Origin, Proposal, PutGroup};
+use ampora_raft::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
 use ampora_raft::rows::RowKey;
 use ampora_raft::selector::Selector;
 use ampora_storage::flush::{Flusher, untimed};
@@ -57,19 +57,17 @@ async fn start(kv: &CrashKv) -> Consensus {
 }
 
 async fn change_priority(consensus: &Consensus, priority: i32) {
-    let put = Proposal::PutGroup(PutGroup {
+    let put = Proposal::from(Edit::PutGroup(PutGroup {
         name: "edge".into(),
-        revision: None,
         selector: Some(Selector::everyone()),
         priority: Some(priority),
         assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
-    });
+        ..PutGroup::default()
+    }));
     let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.submit(origin, put.by_operator("192.0.2.7".into()));
     let outcome = committed.await.unwrap().outcome;
-    assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
+    assert!(matches!(outcome, Outcome::Changed { .. }), "{outcome:?}");
 }
 
 /// Verifies the stored chain against the head in the rows. Returns the number of records.

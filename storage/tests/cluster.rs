@@ -13,33 +13,23 @@ use std::time::Duration;
 use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
 use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
+use ampora_raft::proposal::{Assign, Edit, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
 use cluster::network::{Cluster, DEADLINE, Member, eventually};
 
 fn create_group(name: &str) -> Proposal {
-    Proposal::PutGroup(PutGroup {
+    Proposal::from(Edit::PutGroup(PutGroup {
         name: name.into(),
         revision: Some(0),
         selector: Some(Selector::everyone()),
-        priority: None,
         assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
-    })
+        ..PutGroup::default()
+    }))
 }
 
 fn set_priority(priority: i32) -> Proposal {
-    Proposal::PutGroup(PutGroup {
-        name: "a".into(),
-        revision: None,
-        selector: None,
-        priority: Some(priority),
-        assign: Assign::Keep,
-        pace: None,
-        rendered: None,
-    })
+    Proposal::from(Edit::PutGroup(PutGroup { name: "a".into(), priority: Some(priority), ..PutGroup::default() }))
 }
 
 fn register_node(id: u64) -> Proposal {
@@ -54,7 +44,7 @@ fn register_node(id: u64) -> Proposal {
 
 async fn put_group(member: &Member, name: &str) {
     let committed = member.submit(create_group(name)).await.unwrap();
-    assert!(matches!(committed.outcome, Outcome::Group { .. }), "{committed:?}");
+    assert!(matches!(committed.outcome, Outcome::Changed { .. }), "{committed:?}");
     // a node can read its own write immediately
     assert!(member.consensus().view().fleet.group(name).is_some());
 }
@@ -175,7 +165,7 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
     cluster.isolate(lagging.id);
     for priority in 0..1_500 {
         let changed = writer.submit(set_priority(priority)).await.unwrap();
-        assert!(matches!(changed.outcome, Outcome::Group { .. }), "{changed:?}");
+        assert!(matches!(changed.outcome, Outcome::Changed { .. }), "{changed:?}");
     }
     put_group(writer, "last").await;
     let last_index = lagging.consensus().status().last_log_index;

@@ -12,7 +12,7 @@ use ampora_raft::effect::Effect;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Origin, Proposal, PutGroup};
+use ampora_raft::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
 use ampora_raft::selector::Selector;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
@@ -64,15 +64,13 @@ fn put_group(n: usize, selector_bytes: usize) -> Proposal {
     let source = format!("env=\"{}\"", "x".repeat(selector_bytes));
     let mut selector = Selector::everyone();
     selector.source = source.into();
-    Proposal::PutGroup(PutGroup {
+    Proposal::from(Edit::PutGroup(PutGroup {
         name: format!("g{}", n % 10).into(),
-        revision: None,
         selector: Some(selector),
         priority: i32::try_from(n).ok(),
         assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
-    })
+        ..PutGroup::default()
+    }))
 }
 
 async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
@@ -85,7 +83,7 @@ async fn fill_log(consensus: &Consensus, entries: usize) {
     for first in (0..entries).step_by(50) {
         let proposals = (first..first + 50).map(|n| propose(consensus, put_group(n, 10)));
         for outcome in futures_util::future::join_all(proposals).await {
-            assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
+            assert!(matches!(outcome, Outcome::Changed { .. }), "{outcome:?}");
         }
     }
 }
@@ -120,7 +118,7 @@ async fn check_growth_and_restart() {
     // no shutdown: the process ends and unflushed data is lost
     let restarted = start(&kv.after_crash(0), limits).await;
     let outcome = propose(&restarted, put_group(3, 10)).await;
-    assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
+    assert!(matches!(outcome, Outcome::Changed { .. }), "{outcome:?}");
     assert!(restarted.status().purged_index <= status.purged_index);
     let (before, after) = (describe_groups(&view.fleet), describe_groups(&restarted.view().fleet));
     assert_eq!(before.len(), after.len());
@@ -134,7 +132,7 @@ async fn check_oversized_entry() {
     let expected = Outcome::Rejected(Rejection::TooLarge("entry".into()));
     assert_eq!(outcome, expected);
     let outcome = propose(&consensus, put_group(1, 10)).await;
-    assert!(matches!(outcome, Outcome::Group { .. }), "the log still accepts entries: {outcome:?}");
+    assert!(matches!(outcome, Outcome::Changed { .. }), "the log still accepts entries: {outcome:?}");
 }
 
 fn block_on(future: impl Future<Output = ()>) {

@@ -25,6 +25,7 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
         capabilities: 0,
         health: None,
         config: ConfigState::default(),
+        course: Arc::default(),
         effective: None,
         components_hash: None,
         components: None,

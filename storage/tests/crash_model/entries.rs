@@ -4,7 +4,7 @@
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, InstanceUid, NodeId};
 use ampora_raft::proposal::{
-    Assign, CreateDispatch, CreateVersion, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
+    Assign, CreateDispatch, CreateVersion, Edit, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
     StageBody,
 };
 use ampora_raft::records::{Action, Synopsis, Target, Transport};
@@ -101,15 +101,13 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             comment: "".into(),
             after: None,
         }),
-        4 => Proposal::PutGroup(PutGroup {
+        4 => Proposal::from(Edit::PutGroup(PutGroup {
             name: format!("g{}", n % 5).into(),
-            revision: None,
             selector: Some(Selector::everyone()),
             priority: i32::try_from(n).ok(),
-            assign: Assign::Version { configuration: "c0".into(), version: None },
-            pace: None,
-            rendered: None,
-        }),
+            assign: Assign::version("c0", None),
+            ..PutGroup::default()
+        })),
         5 => Proposal::CreateDispatch(CreateDispatch {
             action: Action::CustomMessage {
                 capability: "c".into(),

@@ -14,8 +14,6 @@ mod proposals;
 mod regions;
 mod rows;
 mod silence;
-mod stages;
-mod variables;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -4,6 +4,7 @@ mod access;
 mod bulk;
 mod changes;
 pub(crate) mod cluster;
+pub(crate) mod groups;
 
 use std::sync::Arc;
 
@@ -54,7 +55,6 @@ pub(crate) fn description() -> Arc<Description> {
 pub(crate) fn health() -> Health {
     Health {
         healthy: true,
-        precedes_offer: false,
         status: "fine".into(),
         last_error: "none".into(),
         since: WallTime::from_ms(1_700_000_000_000),
@@ -153,28 +153,6 @@ fn ops() -> Vec<SessionOp> {
     ops
 }
 
-fn groups() -> Vec<Proposal> {
-    let group = |assign, pace: Option<Pace>, revision: Option<u64>| {
-        Proposal::PutGroup(PutGroup {
-            name: "edge".into(),
-            revision,
-            selector: pace.map(|_| selector()),
-            priority: revision.map(|_| -5),
-            assign,
-            pace,
-            rendered: None,
-        })
-    };
-    let version = |version| Assign::Version { configuration: "conf".into(), version };
-    vec![
-        group(Assign::Keep, None, None),
-        group(Assign::Nothing, Some(Pace::SlowStart), Some(0)),
-        group(version(None), Some(Pace::AllAtOnce), Some(u64::MAX)),
-        group(version(Some(3)), None, None),
-        Proposal::DeleteGroup(DeleteGroup { name: "edge".into(), revision: Some(9) }),
-    ]
-}
-
 fn dispatches() -> Vec<Proposal> {
     let create_dispatch = |action, target| {
         Proposal::CreateDispatch(CreateDispatch { action, target, requires: 0x400, expires_in_ms: 3_600_000 })
@@ -227,7 +205,7 @@ fn proposals() -> Vec<Proposal> {
             after: None,
         }),
     ];
-    samples.extend(groups());
+    samples.extend(groups::proposals());
     samples.extend(dispatches());
     samples.extend(bulk::proposals());
     samples.extend(
@@ -239,12 +217,9 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(access::sensitive_reads());
     samples.extend(cluster::proposals());
     samples.extend(changes::agents_and_retention());
-    samples.extend(changes::rollouts());
     samples.push(super::last_backup::proposal());
-    samples.extend(changes::record_changes());
+    samples.extend(changes::browser_sessions());
     samples.push(super::silence::proposal());
-    samples.push(super::variables::proposal());
-    samples.extend(super::stages::proposals());
     samples.extend(super::regions::proposals());
     samples.extend(access::tokens());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, RegionRejection};
-use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep, Rendered, RolloutCommand, StartRollout};
+use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
 use ampora_raft::records::IdempotencyRow;
 use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
 use ampora_raft::rows::Row;
@@ -30,7 +30,7 @@ fn invitation(roster: Option<Roster>) -> Invitation {
     }
 }
 
-pub(crate) fn proposals() -> [Proposal; 10] {
+pub(crate) fn proposals() -> [Proposal; 8] {
     let steps = [
         RegionStep::Invite(invitation(None)),
         RegionStep::Accept([3; 32], roster()),
@@ -40,16 +40,6 @@ pub(crate) fn proposals() -> [Proposal; 10] {
         RegionStep::UpdateRegion(roster()),
         RegionStep::UpdateInvited(roster()),
         RegionStep::SendVersion("edge".into(), 303),
-        RegionStep::StartRollout(Box::new(StartRollout {
-            group: "prod".into(),
-            configuration: "eu.edge".into(),
-            version: Some(1),
-            rendered: Rendered::default(),
-            held_until: None,
-            plan: None,
-            replaces: None,
-        })),
-        RegionStep::SteerRollout(RolloutId(304), RolloutCommand::Pause),
     ];
     steps.map(|step| {
         Proposal::ChangeRegion(Box::new(ChangeRegion { name: "eu".into(), own_name: Some("us".into()), step }))

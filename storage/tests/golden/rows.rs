@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::limits::{AUDIT_VALUE_BYTES_MAX, TEXT_BYTES_MAX};
 use ampora_raft::fleet::sizes::record_bytes;
-use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, RolloutId};
+use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, ReleaseId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::{Row, RowKey, RowKind};
@@ -39,13 +39,14 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         capabilities: 0x7fff,
         health: Some(health()),
         config: ConfigState {
-            reported_hash: Some(vec![1; 32]),
+            reported_hash: Some([1; 32].into()),
             status: STATUSES[n],
             failed_hash: Some(hash(2)),
             error: "no".into(),
             sent_hash: Some(hash(3)),
             pipelines: Some(synopsis().pipelines),
         },
+        course: if n == 0 { Arc::default() } else { rollouts::course() },
         effective: Some(BodyHash([4; 32])),
         components_hash: Some([5; 32].into()),
         components: Some(BodyHash([6; 32])),
@@ -77,20 +78,21 @@ fn version() -> Arc<Version> {
     })
 }
 
-fn group(pace: Pace) -> Arc<Group> {
-    let reference = |version| ReleaseRef { configuration: "conf".into(), version, hash: hash(2), synopsis: synopsis() };
+fn group(pace: Pace, admission: Admission) -> Arc<Group> {
+    let release = |version| (pace == Pace::SlowStart).then(|| rollouts::release(version));
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
         priority: -7,
-        assignment: (pace == Pace::SlowStart).then(|| Assignment {
-            settled: Some(reference(1)),
-            next: Some(reference(2)),
-            threshold: 1 << 60,
-        }),
         pace,
-        variables: super::variables::values("oslo"),
-        renderings: vec![super::variables::rendering()],
+        plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
+        variables: rollouts::variables(),
+        assigned: release(3),
+        settled: release(2),
+        previous: release(1),
+        withdrawn: Some(ReleaseId([4; 16])),
+        admission,
+        rollout: Some(rollouts::ROLLOUT),
         revision: 12,
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
@@ -165,7 +167,11 @@ fn outcomes() -> Vec<Outcome> {
         Outcome::Registered { epoch: Epoch(2) },
         Outcome::Batch(op_outcomes()),
         Outcome::Version { version: version(), created: true },
-        Outcome::Group { group: group(Pace::SlowStart), created: false },
+        Outcome::Changed {
+            group: Some(group(Pace::SlowStart, Admission::All)),
+            created: false,
+            rollout: Some(rollouts::ROLLOUT),
+        },
         Outcome::Dispatch(dispatches()[0].clone()),
         Outcome::Deliveries { taken: vec![0, 300], more: true },
         Outcome::Rejected(Rejection::LacksCapability),
@@ -183,6 +189,7 @@ fn rows() -> Vec<Row> {
             feature_level: 4,
             founded_at: WallTime::from_ms(5),
             hash_key: HashKey([6; 32]),
+            last_change: 7,
         })),
         Row::Node(Arc::new(Node {
             id: NodeId(1),
@@ -207,11 +214,12 @@ fn rows() -> Vec<Row> {
         Row::BodyPart(Arc::new(vec![1, 2, 3].into())),
     ];
     rows.extend(agents().into_iter().map(Arc::new).map(Row::Agent));
-    rows.extend([Pace::SlowStart, Pace::AllAtOnce].map(|pace| Row::Group(group(pace))));
+    rows.push(Row::Group(group(Pace::SlowStart, Admission::All)));
+    rows.extend(rollouts::ADMISSIONS.map(|admission| Row::Group(group(Pace::AllAtOnce, admission))));
     rows.extend(dispatches().into_iter().map(Row::Dispatch));
     rows.extend(deliveries().into_iter().map(Arc::new).map(Row::Delivery));
     rows.extend([Role::Viewer, Role::Operator, Role::Admin].map(|r| Row::Token(Arc::new(token(r)))));
-    rows.extend(outcomes().into_iter().map(|outcome| {
+    rows.extend(outcomes().into_iter().chain(rollouts::rejections()).map(|outcome| {
         Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
     }));
     rows.push(Row::AuditHead(Arc::new(AuditHead { last: 300, hash: [8; 32], first: 7 })));
@@ -221,15 +229,13 @@ fn rows() -> Vec<Row> {
         wall_time: WallTime::from_ms(1_700_000_000_000),
         at: FleetTime::from_ms(5_000),
     })));
-    rows.extend(rollouts::group_states_and_rules());
+    rows.extend(rollouts::rows());
     rows.push(Row::LastBackup(Arc::new(super::last_backup::RECORD)));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
-    rows.extend(rollouts::records_and_outcomes());
-    rows.extend(super::variables::rows());
-    [rows, super::stages::rows(), super::regions::rows()].concat()
+    [rows, super::regions::rows()].concat()
 }
 
 #[test]
@@ -262,8 +268,9 @@ fn the_format_of_rows_is_unchanged() {
 #[test]
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
-        // `record_bytes` does not count the 13 bytes of the envelope
-        let size = encode(EnvelopeKind::Row, &agent).unwrap().len() - 13;
+        // `record_bytes` counts neither the 13 bytes of the envelope nor the course.
+        let size =
+            encode(EnvelopeKind::Row, &agent).unwrap().len() - encode(EnvelopeKind::Row, &agent.course).unwrap().len();
         assert!(size <= record_bytes(&agent), "{size}");
     }
 }
@@ -285,7 +292,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::AuditHead,
         RowKey::Audit(300),
         RowKey::Downtime,
-        RowKey::Rollout("edge".into()),
+        RowKey::Quarantines("edge".into()),
         RowKey::RolloutRules,
         RowKey::EnrollmentToken("id".into()),
         RowKey::Enrollment(uid(7)),
@@ -301,6 +308,8 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Silence(uid(8)),
         RowKey::Regions,
         RowKey::Rollout(RolloutId(264)),
+        RowKey::Release(ReleaseId([9; 16])),
+        RowKey::StagedEdits(265, 266),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -71,6 +71,7 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
         custom_capabilities: Box::default(),
         health: None,
         config: ConfigState::default(),
+        course: Arc::default(),
         effective: None,
         components_hash: None,
         components: None,

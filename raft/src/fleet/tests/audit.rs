@@ -6,7 +6,7 @@ use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
 use crate::outcome::Rejection;
-use crate::proposal::{DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
+use crate::proposal::{ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
 
@@ -26,15 +26,13 @@ fn apply_as_operator(log: &mut Log, proposal: Proposal) -> Applied {
 }
 
 fn put_group(priority: i32) -> Proposal {
-    Proposal::PutGroup(PutGroup {
+    Proposal::from(Edit::PutGroup(PutGroup {
         name: "edge".into(),
-        revision: None,
         selector: Some(selector("env=prod")),
         priority: Some(priority),
         assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
-    })
+        ..PutGroup::default()
+    }))
 }
 
 #[test]
@@ -44,7 +42,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
     let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
     let group_json = |priority: i32, revision: u64| {
         format!(
-            "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
+            "{{\"assignment\":null,\"pace\":\"slow-start\",\"plan\":null,\"priority\":{priority},\
              \"revision\":{revision},\"selector\":\"env=prod\"}}"
         )
     };
@@ -120,7 +118,7 @@ fn entries_without_effect_leave_no_record() {
     let mut log = Log::default();
     assert!(written_record(&apply_as_operator(&mut log, put_group(5))).is_some());
     assert_eq!(written_record(&apply_as_operator(&mut log, put_group(5))), None);
-    let missing = Proposal::DeleteGroup(DeleteGroup { name: "none".into(), revision: None });
+    let missing = delete_group("none").into();
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     let proposal = put_group(6).by_operator("".into());

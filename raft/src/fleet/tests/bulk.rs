@@ -111,14 +111,8 @@ impl BulkRestart {
     }
 
     fn set_health(&mut self, n: u64, healthy: bool) {
-        let health = Some(Health {
-            healthy,
-            precedes_offer: false,
-            status: "".into(),
-            last_error: "".into(),
-            since: WallTime::ZERO,
-            body: None,
-        });
+        let health =
+            Some(Health { healthy, status: "".into(), last_error: "".into(), since: WallTime::ZERO, body: None });
         self.log.apply_batch(vec![report(n, AgentUpdate { health, ..AgentUpdate::default() })]);
     }
 

@@ -4,8 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::proposal::DeleteGroup;
-use crate::records::{Assignment, ReleaseRef, Synopsis};
+use crate::proposal::Step;
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).unwrap());
@@ -16,7 +15,7 @@ fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)
 }
 
 fn assign_newest(name: &str) -> Assign {
-    Assign::Version { configuration: name.into(), version: None }
+    Assign::version(name, None)
 }
 
 #[test]
@@ -37,8 +36,7 @@ fn groups_are_matched_by_priority_then_by_name() {
     assert_eq!(group_and_version(&log, 1), (Some("z".into()), Some(("core".into(), 1))));
     log.put_group("z", 1, "env=dev", Assign::Keep);
     assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
-    let deleted = log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "m".into(), revision: None }));
-    assert_eq!(deleted, Outcome::Done);
+    log.change(delete_group("m")).unwrap();
     assert_eq!(group_and_version(&log, 1), (Some("a".into()), None));
 }
 
@@ -58,7 +56,7 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "ties are broken by name");
         log.put_group("prod", 0, "*", Assign::Nothing);
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
-        log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "a".into(), revision: None }));
+        log.change(delete_group("a")).unwrap();
         assert_eq!(group_and_version(&log, 1).0, Some("prod".into()));
     }
     let loaded = Fleet::load(log.fleet.rows()).unwrap();
@@ -71,57 +69,35 @@ fn omitted_fields_of_a_group_keep_their_values() {
     log.add_version("edge", 1);
     log.put_group("g", 7, "env=prod", assign_newest("edge"));
     let original = log.fleet.group("g").unwrap().clone();
-    let no_change = PutGroup {
-        name: "g".into(),
-        revision: Some(original.revision),
-        selector: None,
-        priority: None,
-        assign: Assign::Keep,
-        pace: None,
-        rendered: None,
-    };
-    let put = log.apply(Proposal::PutGroup(no_change.clone()));
+    let no_change = PutGroup { name: "g".into(), revision: Some(original.revision), ..PutGroup::default() };
+    let put = log.apply(Edit::PutGroup(no_change.clone()).into());
     assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));
     let stale = PutGroup { revision: Some(original.revision - 1), priority: Some(1), ..no_change };
-    let refused = log.outcome(Proposal::PutGroup(stale));
+    let refused = log.outcome(Edit::PutGroup(stale).into());
     assert!(matches!(refused, Outcome::Rejected(crate::outcome::Rejection::RevisionMismatch { .. })));
 }
 
 #[test]
 fn raising_the_threshold_moves_more_agents_to_the_next_version() {
-    let version = |n: u8| ReleaseRef {
-        configuration: "c".into(),
-        version: u32::from(n),
-        hash: hash(n),
-        synopsis: Synopsis::default(),
-    };
-    let mut log = Log::with_node();
-    let mut assignment = Assignment { settled: Some(version(1)), next: Some(version(2)), threshold: 0 };
-    log.put_group("g", 0, "*", Assign::Nothing);
+    let mut log = Log::settled();
+    log.is_checked = false;
     let agents = 400;
-    for n in 0..agents {
+    for n in 5..=agents {
         log.add_agent(n, "prod");
     }
-    let agents_on_next = |log: &mut Log, assignment: &Assignment| {
-        let mut group = (**log.fleet.group("g").unwrap()).clone();
-        group.assignment = Some(assignment.clone());
-        log.fleet.derived.groups.insert(&Arc::new(group));
-        (0..agents).filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2))).collect::<Vec<_>>()
-    };
-    assert_eq!(agents_on_next(&mut log, &assignment), Vec::<u64>::new());
-    let mut previous = Vec::new();
+    log.assign(2, Pace::SlowStart);
+    let agents_on_next = |log: &Log| (1..=agents).filter(|n| log.desired_version(*n) == 2).collect::<Vec<_>>();
+    let mut previous = agents_on_next(&log);
+    assert_eq!(previous, [0_u64; 0]);
     for quarters in 1..=4_u64 {
-        assignment.threshold = quarters * (u64::MAX / 4);
-        let current = agents_on_next(&mut log, &assignment);
+        assert!(log.step(Step::Open { threshold: quarters * (u64::MAX / 4), named: Vec::new(), size: 100 }));
+        let current = agents_on_next(&log);
         assert!(previous.iter().all(|n| current.contains(n)), "no agent returns to the old version");
         let expected = usize::try_from(agents * quarters / 4).unwrap();
         assert!(current.len().abs_diff(expected) < 50, "{quarters}: {}", current.len());
         previous = current;
+        assert!(log.step(Step::Soak) && log.step(Step::Pass));
     }
-    assignment.settled = None;
-    assignment.threshold = 0;
-    let next_count = agents_on_next(&mut log, &assignment).len() as u64;
-    assert_eq!(next_count, agents, "unconfigured agents get the next version");
 }
 
 /// These values must not change, because all Ampora versions that apply the same log must order agents identically.

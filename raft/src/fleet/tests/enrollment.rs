@@ -188,7 +188,7 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
     log.apply_batch((1..=3).map(|n| enroll(n, "a")).chain(claims).collect());
     log.apply_batch((1..=3).map(|n| report(n, env_update("dev"))).collect());
     let labels = [("env", "a"), ("team", "core")];
-    log.outcome(Proposal::SetLabels(SetLabels { agent: uid(2), labels: self::labels(&labels) }));
+    log.outcome(Edit::SetLabels(SetLabels { agent: uid(2), labels: self::labels(&labels) }).into());
     let update = AgentUpdate { sent_hash: Some(hash(1)), ..AgentUpdate::default() };
     log.apply_batch(vec![report(3, update)]);
     let session = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
@@ -279,14 +279,14 @@ fn operators_cannot_remove_the_labels_of_a_token() {
         (&[("env", "b")], &[token_label]),
         (&[], &[token_label]),
     ] {
-        assert_eq!(log.outcome(set_labels(1, operator_labels)), Outcome::Done);
+        log.outcome(set_labels(1, operator_labels)).check().unwrap();
         assert_eq!(log.server_labels(1), labels(kept));
     }
     // Once the token is revoked, an operator can remove its labels.
     let proposal = set_labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(proposal), Outcome::Done);
+    log.outcome(proposal).check().unwrap();
     log.revoke("a");
-    assert_eq!(log.outcome(set_labels(1, &[])), Outcome::Done);
+    log.outcome(set_labels(1, &[])).check().unwrap();
     assert_eq!(log.server_labels(1), []);
 }
 
@@ -302,7 +302,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
     log.apply_batch(vec![report(1, env_update("dev"))]);
     let proposal = set_labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(proposal), Outcome::Done);
+    log.outcome(proposal).check().unwrap();
     log.revoke("a");
     assert!(!log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(0)), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);

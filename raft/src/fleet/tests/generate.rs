@@ -3,6 +3,7 @@
 //! The entries draw from a few names, so that they often affect the same objects. They include values at and beyond the
 //! limits.
 
+pub(super) mod changes;
 mod cluster;
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -12,15 +13,13 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteConfiguration,
-    DeleteEnrollmentToken, DeleteGroup, DeleteToken, ExpandDispatch, ExpireDeliveries, ForgetAgent, ForgetFailures,
-    Initialize, LiftQuarantine, MoveDispatch, MoveRollout, NoteRead, NoteRollouts, NoteSnapshot, NoteVersionRead,
-    ProposerKind, PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove, RolloutNote,
-    SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
+    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken,
+    ExpandDispatch, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead, NoteSnapshot, NoteVersionRead,
+    ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
 };
 use crate::records::{
-    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
-    PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Synopsis, Token,
+    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health,
+    PackageAggregate, ReleaseReason, Role, Synopsis, Token,
 };
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
@@ -60,7 +59,6 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
     });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
         healthy,
-        precedes_offer: false,
         last_error: status.clone(),
         status,
         since: WallTime::from_ms(7),
@@ -132,14 +130,6 @@ fn mark() -> impl Strategy<Value = Mark> {
     (number(), agent(), to).prop_map(|(dispatch, agent, to)| Mark { dispatch: DispatchId(dispatch), agent, to })
 }
 
-fn assign() -> impl Strategy<Value = Assign> {
-    prop_oneof![
-        Just(Assign::Keep),
-        Just(Assign::Nothing),
-        (text(), option::of(0..4_u32)).prop_map(|(configuration, version)| Assign::Version { configuration, version }),
-    ]
-}
-
 fn configurations() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         (config_hash(), 0..3_u16, 0..3_u16, 0..300_usize).prop_map(|(hash, part, parts, bytes)| {
@@ -158,63 +148,6 @@ fn configurations() -> impl Strategy<Value = Proposal> {
                 })
             }
         ),
-    ]
-}
-
-fn groups() -> impl Strategy<Value = Proposal> {
-    let revision = || option::weighted(0.2, number());
-    let pace = prop::sample::select(vec![None, Some(Pace::SlowStart), Some(Pace::AllAtOnce)]);
-    prop_oneof![
-        (text(), revision(), option::of(any_selector()), option::of(any::<i32>()), assign(), pace).prop_map(
-            |(name, revision, selector, priority, assign, pace)| {
-                Proposal::PutGroup(PutGroup { name, revision, selector, priority, assign, pace, rendered: None })
-            }
-        ),
-        (text(), revision()).prop_map(|(name, revision)| Proposal::DeleteGroup(DeleteGroup { name, revision })),
-    ]
-}
-
-fn rollouts() -> BoxedStrategy<Proposal> {
-    let revision = || option::weighted(0.1, number());
-    let to = prop_oneof![
-        3 => (any::<u64>(), any::<u32>())
-            .prop_map(|(threshold, size)| RolloutMove::Batch { threshold, size }),
-        1 => Just(RolloutMove::Settle),
-        1 => vec(agent(), 0..4).prop_map(RolloutMove::FirstBatch),
-        1 => (vec(agent(), 0..4), any::<u32>())
-            .prop_map(|(unhealthy, members)| RolloutMove::Count { unhealthy, members }),
-    ];
-    let rules = (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
-        Proposal::PutRolloutRules(PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } })
-    });
-    prop_oneof![
-        4 => (text(), number(), to).prop_map(|(group, seen, to)| {
-            Proposal::MoveRollout(MoveRollout { group, seen, to })
-        }),
-        1 => (config_hash(), vec(agent(), 0..4))
-            .prop_map(|(hash, agents)| Proposal::ForgetFailures(ForgetFailures { hash, agents })),
-        8 => (text(), revision())
-            .prop_map(|(name, revision)| Proposal::LiftQuarantine(LiftQuarantine { name, revision })),
-        2 => (text(), revision())
-            .prop_map(|(name, revision)| Proposal::RevertGroup(RevertGroup { name, revision })),
-        1 => rules,
-        4 => rollout_changes(),
-    ]
-    .boxed()
-}
-
-/// Generates changes of rollout records and configurations.
-fn rollout_changes() -> impl Strategy<Value = Proposal> {
-    let id = || number().prop_map(RolloutId);
-    let command = prop::sample::select(vec![RolloutCommand::Pause, RolloutCommand::Resume, RolloutCommand::RollBack]);
-    let note = (id(), any::<bool>(), any::<u32>()).prop_map(|(rollout, is_over, confirmed)| {
-        let counts = RolloutCounts { confirmed, ..RolloutCounts::default() };
-        RolloutNote { rollout, seen: RolloutState::Running, counts, is_over, stages: Vec::new() }
-    });
-    prop_oneof![
-        2 => vec(note, 0..3).prop_map(|notes| Proposal::NoteRollouts(NoteRollouts { notes })),
-        2 => (id(), command).prop_map(|(rollout, to)| Proposal::SteerRollout(SteerRollout { rollout, to })),
-        1 => text().prop_map(|name| Proposal::DeleteConfiguration(DeleteConfiguration { name })),
     ]
 }
 
@@ -310,7 +243,7 @@ fn cleanup() -> impl Strategy<Value = Proposal> {
     ];
     prop_oneof![
         2 => (agent(), labels)
-            .prop_map(|(agent, labels)| Proposal::SetLabels(SetLabels { agent, labels })),
+            .prop_map(|(agent, labels)| Edit::SetLabels(SetLabels { agent, labels }).into()),
         1 => (agent(), option::of(number())).prop_map(|(agent, fence)| Proposal::ForgetAgent(ForgetAgent {
             agent,
             fence: fence.map(Fence)
@@ -359,14 +292,14 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
     let proposal = prop_oneof![
         3 => nodes().boxed(),
         2 => configurations().boxed(),
-        2 => groups().boxed(),
+        4 => changes::changes().boxed(),
         5 => dispatches().boxed(),
         2 => cleanup().boxed(),
-        4 => rollouts(),
+        3 => changes::rollouts().boxed(),
         2 => tokens().boxed(),
         4 => cluster::proposals().boxed(),
         1 => cluster::under_lease(dispatches()).boxed(),
-        1 => cluster::under_lease(cluster::under_lease(rollouts())).boxed(),
+        1 => cluster::under_lease(cluster::under_lease(changes::rollouts())).boxed(),
     ];
     let idempotency =
         option::weighted(0.2, ("[kl]", 0..2_u8)).prop_map(|pair| pair.map(|(name, digest)| key(&name, digest)));

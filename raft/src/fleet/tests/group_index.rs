@@ -28,7 +28,7 @@ proptest! {
         let mut log = Log::with_node();
         log.add_agent(1, &env);
         let labels = server_labels.into_iter().map(|(key, value)| (key.into(), value.into()));
-        log.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }));
+        log.apply(Edit::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }).into());
         for (name, priority, text) in groups {
             log.put_group(&name, priority, &text, Assign::Keep);
             let agent = log.fleet.agent(uid(1)).unwrap();

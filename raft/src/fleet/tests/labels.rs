@@ -8,7 +8,7 @@ use crate::records::AgentRecord;
 
 pub(super) fn set_labels(n: u64, labels: &[(&str, &str)]) -> Proposal {
     let owned = labels.iter().map(|(key, value)| (Arc::from(*key), Arc::from(*value)));
-    Proposal::SetLabels(SetLabels { agent: uid(n), labels: owned.collect() })
+    Edit::SetLabels(SetLabels { agent: uid(n), labels: owned.collect() }).into()
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     assert_eq!(group(&log, 1).as_deref(), Some("reported"));
     let server_labels = [("zone", "a"), ("env", "dev"), ("env", "prod")];
     let applied = log.apply(set_labels(1, &server_labels));
-    assert_eq!(applied.outcome, Outcome::Done);
+    applied.outcome.check().unwrap();
     assert_eq!(applied.effects.len(), 1, "the effect reports a possible change of group");
     let stored = log.fleet.agent_record(uid(1)).unwrap().server_labels.clone();
     let pair = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
@@ -34,7 +34,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(log.fleet.agent_record(uid(2)).unwrap().server_labels, stored);
-    assert_eq!(log.outcome(set_labels(2, &[])), Outcome::Done);
+    log.outcome(set_labels(2, &[])).check().unwrap();
     assert_eq!(group(&log, 2).as_deref(), Some("reported"));
     let unknown = log.outcome(set_labels(1, &[]));
     assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
@@ -46,11 +46,11 @@ fn the_number_and_size_of_labels_are_limited() {
     log.add_agent(1, "dev");
     let many: Vec<_> = (0..=SERVER_LABELS_MAX).map(|n| n.to_string()).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "")).collect();
-    assert_eq!(log.outcome(set_labels(1, &many[1..])), Outcome::Done);
+    log.outcome(set_labels(1, &many[1..])).check().unwrap();
     let (long_key, long_value) = ("k".repeat(65), "v".repeat(129));
     let value = "v".repeat(SERVER_LABELS_BYTES_MAX / 4 - 1);
     let full = ["a", "b", "c", "d"].map(|key| (key, value.as_str()));
-    assert_eq!(log.outcome(set_labels(1, &full)), Outcome::Done);
+    log.outcome(set_labels(1, &full)).check().unwrap();
     let one_byte_over: Vec<_> = full.into_iter().chain([("e", "")]).collect();
     let invalid = [&many[..], &[(&long_key, "")], &[("k", &long_value)], &one_byte_over];
     let before = log.fleet.agent_record(uid(1)).cloned();

@@ -193,17 +193,9 @@ fn an_oversized_selector_is_rejected() {
     let mut log = Log::default();
     let mut large = selector("env=prod");
     large.source = "x".repeat(SELECTOR_BYTES_MAX).into();
-    let put = PutGroup {
-        name: "g".into(),
-        revision: None,
-        selector: Some(large.clone()),
-        priority: None,
-        assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
-    };
+    let put = PutGroup { name: "g".into(), selector: Some(large.clone()), ..PutGroup::default() };
     let too_large = Outcome::Rejected(Rejection::TooLarge("selector".into()));
-    assert_eq!(log.outcome(Proposal::PutGroup(put)), too_large);
+    assert_eq!(log.outcome(Edit::PutGroup(put).into()), too_large);
     let restart_request = dispatch(Target::Selector(large), 1);
     assert_eq!(log.outcome(restart_request), too_large);
 }

@@ -5,6 +5,7 @@
 
 mod audit;
 mod bulk;
+mod changes;
 mod cluster;
 mod deliveries;
 mod desired;
@@ -21,12 +22,8 @@ mod properties;
 mod regions;
 mod restore;
 mod retention;
-mod rollout;
-mod rollout_records;
 mod search;
 mod sessions;
-mod variables;
-mod votes;
 
 use std::sync::Arc;
 
@@ -36,10 +33,10 @@ use super::{Applied, Fleet};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{OpOutcome, Outcome};
 use crate::proposal::{
-    Assign, CreateDispatch, CreateVersion, Entry, Idempotency, Mark, MarkDeliveries, MarkTo, NodeBatch, Origin,
+    Assign, CreateDispatch, CreateVersion, Edit, Entry, Idempotency, Mark, MarkDeliveries, MarkTo, NodeBatch, Origin,
     Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
-use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Synopsis, Target, Transport};
+use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Pace, Synopsis, Target, Transport};
 use crate::selector::Selector;
 
 /// A fleet, together with the index and time that are needed to apply the next log entry to it.
@@ -50,6 +47,8 @@ struct Log {
     fleet_time: FleetTime,
     /// The number of the last batch that `NODE` sent.
     last_batch: u64,
+    /// Whether the invariants of [`model`] are checked after each entry.
+    is_checked: bool,
 }
 
 fn uid(n: u64) -> InstanceUid {
@@ -77,7 +76,13 @@ impl Log {
     /// Applies `entry` at the next log index.
     fn apply_entry(&mut self, entry: Entry) -> Applied {
         self.index += 1;
-        self.fleet.apply(self.index, &entry)
+        if !self.is_checked {
+            return self.fleet.apply(self.index, &entry);
+        }
+        let mut checked = model::CheckedLog::resume(self.fleet.clone(), self.index - 1);
+        let applied = checked.apply(&entry);
+        self.fleet = checked.fleet;
+        applied
     }
 
     fn apply(&mut self, proposal: Proposal) -> Applied {
@@ -160,18 +165,12 @@ impl Log {
         }
     }
 
-    /// Creates or changes a group. Panics if the change is rejected.
+    /// Creates or changes a group whose pace is all-at-once. Panics if the change is rejected.
     fn put_group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
-        let put = self.outcome(Proposal::PutGroup(PutGroup {
-            name: name.into(),
-            revision: None,
-            selector: Some(selector(selector_text)),
-            priority: Some(priority),
-            assign,
-            pace: None,
-            rendered: None,
-        }));
-        assert!(matches!(put, Outcome::Group { .. }), "{put:?}");
+        let (selector, priority) = (Some(selector(selector_text)), Some(priority));
+        let pace = Some(Pace::AllAtOnce);
+        let put = PutGroup { name: name.into(), selector, priority, assign, pace, ..PutGroup::default() };
+        self.outcome(Edit::PutGroup(put).into()).check().unwrap();
     }
 
     /// Creates a restart instruction that expires in one hour.
@@ -246,6 +245,10 @@ fn env_update(env: &str) -> AgentUpdate {
         capabilities: Some(u64::MAX),
         ..AgentUpdate::default()
     }
+}
+
+fn delete_group(name: &str) -> Edit {
+    Edit::DeleteGroup { name: name.into(), revision: None }
 }
 
 /// Builds the proposal to restart `target`.

@@ -7,11 +7,12 @@ use ampora_time::FleetTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
+use super::generate::changes::{changes, rollouts};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
 use crate::proposal::{ByOperator, ProposerKind, PutRolloutRules};
-use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Synopsis};
+use crate::records::{ConfigReport, ConfigStatus, RolloutRules, Synopsis};
 use crate::rows::RowKey;
 
 /// The number of entries for each kind of proposal. Used to detect a generator whose entries are all rejected.
@@ -65,36 +66,30 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             comment: text.clone(),
             after: None,
         }));
-        proposals.push(Proposal::PutGroup(PutGroup {
+        proposals.push(Proposal::from(Edit::PutGroup(PutGroup {
             name: text.clone(),
-            revision: None,
             selector: Some(selector("*")),
-            priority: None,
-            assign: Assign::Version { configuration: text.clone(), version: None },
+            assign: Assign::version(text.clone(), None),
             pace: Some(if n == 1 { Pace::AllAtOnce } else { Pace::SlowStart }),
-            rendered: None,
-        }));
+            ..PutGroup::default()
+        })));
     }
     if has_failure {
         let config = ConfigReport { hash: hash(2).0.to_vec(), status: ConfigStatus::Failed, error: text };
-        let update = AgentUpdate { config: Some(config), ..AgentUpdate::default() };
+        let update = AgentUpdate { config: Some(config), sent_hash: Some(hash(2)), ..AgentUpdate::default() };
         proposals.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
     }
     proposals.into_iter().map(|proposal| stamped(FleetTime::ZERO, None, proposal)).collect()
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 6] =
-    ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence", "StartRollout"];
+const UNCOUNTED_KINDS: [&str; 5] = ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence"];
 
 /// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
 const AUDITED_SYSTEM_KINDS: &[&str] = &[
     "RedeemJoinToken",
-    // These two can cause a quarantine.
-    "NodeBatch",
-    "MoveRollout",
-    // Events of the fleet: a rollout ended, or a node failed or returned.
-    "NoteRollouts",
+    // Events of the fleet: a rollout moved on, or a node failed or returned.
+    "MoveRollouts",
     "Tick",
     "RegisterNode",
 ];
@@ -140,6 +135,27 @@ fn any_log_preserves_the_invariants() {
     let audited = audited.into_inner().unwrap();
     let kinds: BTreeSet<_> = audited.keys().copied().collect();
     assert_eq!(kinds, must_be_audited.into_inner().unwrap(), "kinds that left a record: {audited:?}");
+}
+
+/// Random logs of all kinds contain few changes, so this test draws only those, with the steps of their rollouts.
+#[test]
+fn any_order_of_changes_preserves_the_invariants() {
+    let by_operator = changes().prop_map(|change| change.by_operator("".into()));
+    let logs = prop::collection::vec(prop_oneof![3 => by_operator, 2 => rollouts()], 1..50);
+    let config = Config { cases: 120, failure_persistence: None, ..Config::default() };
+    let rng = TestRng::deterministic_rng(config.rng_algorithm);
+    let result = TestRunner::new_with_rng(config, rng).run(&logs, |proposals| {
+        let mut checked = CheckedLog::default();
+        let random = proposals.into_iter().map(|proposal| stamped(FleetTime::ZERO, None, proposal));
+        for mut entry in rollout_prefix(true).into_iter().chain(random) {
+            aim(&mut entry, &checked.fleet);
+            checked.apply(&entry);
+        }
+        Ok(())
+    });
+    if let Err(error) = result {
+        panic!("{error}");
+    }
 }
 
 proptest! {

@@ -9,7 +9,7 @@ use crate::records::{DeliveryError, DispatchState, ReleaseReason, Role, Token};
 use crate::rows::{Row, RowKey};
 
 /// Returns a restored copy of `fleet` and the result of the restore. Asserts that the copy can be loaded from its rows.
-fn restored(fleet: &Fleet) -> (Fleet, Applied) {
+pub(super) fn restored(fleet: &Fleet) -> (Fleet, Applied) {
     let mut fleet = fleet.clone();
     let applied = fleet.restore(&Restore {
         node: NODE,

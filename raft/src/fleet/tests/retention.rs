@@ -196,7 +196,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         create_large_version(&mut log, "edge", n, 20);
     }
     create_large_version(&mut log, "other", 2, 20);
-    let assign = Assign::Version { configuration: "edge".into(), version: Some(5) };
+    let assign = Assign::version("edge", Some(5));
     log.put_group("all", 0, "*", assign);
     let numbers = |log: &Log| -> Vec<u32> {
         let edge = log.fleet.configuration("edge").unwrap();

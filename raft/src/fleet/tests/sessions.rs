@@ -119,7 +119,6 @@ fn reports_replace_only_the_fields_that_they_contain() {
     let unhealthy = |error: &str| AgentUpdate {
         health: Some(Health {
             healthy: false,
-            precedes_offer: false,
             status: "".into(),
             last_error: error.into(),
             since: WallTime::ZERO,

@@ -1,46 +1,21 @@
-//! Sample rows for rollouts.
+//! Sample rows for releases, rollouts and the courses of agents.
 
 use std::sync::Arc;
 
-use ampora_raft::ids::RolloutId;
+use ampora_raft::ids::{ReleaseId, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
+use ampora_raft::selector::Selector;
 use ampora_time::{FleetTime, WallTime};
 
-use super::{hash, uid};
+use super::{hash, synopsis, uid};
 
-/// Returns the rollout state of a group, once filled in and once empty, and the rollout rules.
-pub(super) fn group_states_and_rules() -> [Row; 3] {
-    let reference =
-        ReleaseRef { configuration: "conf".into(), version: 3, hash: hash(2), synopsis: Synopsis::default() };
-    let candidate = Candidate {
-        base: 1 << 40,
-        size: 10,
-        opened_at_fleet: FleetTime::from_ms(300),
-        opened_at: WallTime::from_ms(400),
-        settled_at: Some(FleetTime::from_ms(70_000)),
-        failed: vec![uid(1), uid(2)],
-        ..Candidate::new(hash(2))
-    };
-    let quarantined =
-        Quarantined { version: reference.clone(), reason: "no".into(), failures: 3, since: WallTime::from_ms(5) };
-    let rollout = Rollout {
-        group: "edge".into(),
-        revision: 12,
-        previous: Some(reference),
-        candidate: Some(candidate),
-        quarantined: vec![quarantined],
-    };
-    let empty = Rollout { previous: None, candidate: None, quarantined: Vec::new(), ..rollout.clone() };
-    [
-        Row::Rollout(Arc::new(rollout)),
-        Row::Rollout(Arc::new(empty)),
-        Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
-    ]
-}
+pub(crate) const ROLLOUT: RolloutId = RolloutId(300);
+pub(super) const ADMISSIONS: [Admission; 3] = [Admission::All, Admission::Natives, Admission::Restored];
+const PER_GATE: PerGate = PerGate { failed: 7, unhealthy: 8, disconnected: 9 };
 
-pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
+const STATES: [RolloutState; 8] = [
     RolloutState::Running,
     RolloutState::Paused,
     RolloutState::RollingBack,
@@ -48,49 +23,148 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
     RolloutState::RolledBack,
     RolloutState::Cancelled,
     RolloutState::Replaced,
+    RolloutState::Failed,
 ];
 
-/// Returns a rollout record in every state, and idempotency rows with the outcomes of requests about rollouts.
-pub(crate) fn records_and_outcomes() -> Vec<Row> {
-    let version =
-        |version| ReleaseRef { configuration: "conf".into(), version, hash: hash(2), synopsis: Synopsis::default() };
-    let records = ROLLOUT_STATES.map(|state| {
-        let is_slow_start = state == RolloutState::Running;
-        Arc::new(Rollout {
-            id: RolloutId(300),
-            group: "edge".into(),
-            from: is_slow_start.then(|| version(1)),
-            to: version(2),
-            plan: if is_slow_start { RolloutPlan::SlowStart } else { RolloutPlan::AllAtOnce },
-            started_by: "admin".into(),
-            started_at: WallTime::from_ms(5),
-            state,
-            reason: "why".into(),
-            changed_at: WallTime::from_ms(6),
-            changed_at_fleet: FleetTime::from_ms(7),
-            counts: RolloutCounts { agents: 70_000, confirmed: 300, failed: 3, unhealthy: 2, silent: 1 },
-            failures: vec![RolloutFailure {
-                message: "no such exporter".into(),
-                agents: 3,
-                examples: vec![uid(1), uid(2)],
-            }],
-            first_batch: vec![uid(1)],
-            stages: Vec::new(),
-            held_until: None,
-            gate: None,
-            inherits_offers: false,
-        })
-    });
-    let outcomes = [
-        Outcome::Rollout(Arc::clone(&records[0])),
-        Outcome::Rejected(Rejection::UnknownRollout(RolloutId(300))),
-        Outcome::Rejected(Rejection::RolloutOver(RolloutId(300))),
-        Outcome::Rejected(Rejection::RolloutSettled(RolloutId(300))),
-        Outcome::Rejected(Rejection::ConfigurationInUse { configuration: "conf".into(), group: "edge".into() }),
+pub(crate) fn variables() -> Variables {
+    Variables::from([("rate".into(), "".into()), ("site".into(), "oslo".into())])
+}
+
+/// Returns a release. Its identity is computed, so that the samples also record how.
+pub(crate) fn release(version: u32) -> ReleaseRef {
+    let (template, hash) = (hash(1), hash(2));
+    ReleaseRef {
+        id: ReleaseId::of(template, hash),
+        configuration: "conf".into(),
+        version,
+        template,
+        hash,
+        synopsis: synopsis(),
+    }
+}
+
+pub(crate) fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
+    let scopes = [StageScope::Selector(Selector::everyone()), StageScope::Percent(100)];
+    Arc::new(StagedPlan {
+        stages: scopes
+            .map(|scope| Stage { name: Some("canary".into()), scope, soak_seconds: 600, is_manual: true })
+            .into(),
+        gates: Gates { percent: PER_GATE, min_agents: 3 },
+        on_gate,
+        start_at: Some(WallTime::from_ms(70_000)),
+        window: Some(ChangeWindow {
+            days: std::array::from_fn(|day| day < 5),
+            from_minute: 1_320,
+            to_minute: 240,
+            time_zone: "Europe/Berlin".into(),
+        }),
+    })
+}
+
+pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
+    let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
+    let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
+    let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
+    Progress { counts, stages, failures: vec![failure], obstacle }
+}
+
+pub(super) fn course() -> Arc<Course> {
+    let trial = Trial {
+        release: ReleaseId([2; 16]),
+        rollout: Some(ROLLOUT),
+        way_back: Some(ReleaseId([3; 16])),
+        offered_at: FleetTime::from_ms(4),
+        was_confirmed: true,
+        bad_health: BadHealth {
+            precedes_offer: false,
+            has_worked: true,
+            episodes: 5,
+            past_ms: 6,
+            since: Some(FleetTime::from_ms(7)),
+        },
+        timed_out_at: Some(FleetTime::from_ms(8)),
+        failure: Some(Box::new(Failure { gate: Gate::Unhealthy, at: FleetTime::from_ms(9), message: "no".into() })),
+    };
+    let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));
+    Arc::new(Course { group, is_native: true, is_unverified: false, release, trial: Some(trial) })
+}
+
+fn stages() -> Vec<OpenedStage> {
+    let states = [
+        StageState::Running,
+        StageState::Soaking { since: FleetTime::from_ms(1) },
+        StageState::Waiting,
+        StageState::Closed { closed_at: WallTime::from_ms(2) },
     ];
-    let outcomes = outcomes.map(|outcome| {
-        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
-    });
-    let records = records.into_iter().map(Row::Rollout);
-    records.chain(outcomes).collect()
+    let opened_at = WallTime::from_ms(4);
+    states
+        .map(|state| OpenedStage { state, threshold: 1 << 40, named: vec![uid(1)], size: 3, opened_at, soaked_ms: 5 })
+        .into()
+}
+
+/// Returns a rollout in every state. Together they have every plan, gate and obstacle.
+fn rollouts() -> impl Iterator<Item = Rollout> {
+    let obstacles = [Obstacle::NoAgent, Obstacle::NoWorkingAgent, Obstacle::Outnumbered, Obstacle::GateAtRisk];
+    let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
+    STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
+        id: ROLLOUT,
+        continues: RolloutId(299),
+        continued_by: Some(RolloutId(301)),
+        group: "edge".into(),
+        from: (n == 0).then(|| release(1)),
+        to: release(2),
+        plan: plans[n.min(2)].clone(),
+        plan_of: Some(RolloutId(298)),
+        is_revert: n == 2,
+        admission: ADMISSIONS[n % 3],
+        ways_back: vec![ReleaseId([3; 16])],
+        started_by: "admin".into(),
+        started_at: WallTime::from_ms(5),
+        state,
+        reason: "why".into(),
+        gate: Gate::ALL.get(n).copied(),
+        changed_at: WallTime::from_ms(6),
+        changed_at_fleet: FleetTime::from_ms(7),
+        revision: 8,
+        failures_seen: 9,
+        counted_since: FleetTime::from_ms(10),
+        offering_since: FleetTime::from_ms(11),
+        held_until: Some(WallTime::from_ms(12)),
+        stages: if n == 0 { stages() } else { Vec::new() },
+        settled_at: Some(FleetTime::from_ms(13)),
+        progress: progress(obstacles.get(n).copied()),
+    })
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    let quarantined =
+        Quarantined { release: release(3), message: "no".into(), failures: 3, since: WallTime::from_ms(5) };
+    let mut rows = vec![
+        Row::Release(Arc::new(Release { reference: release(3), variables: variables() })),
+        Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),
+        Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
+        Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
+    ];
+    rows.extend(rollouts().map(Arc::new).map(Row::Rollout));
+    rows
+}
+
+pub(super) fn rejections() -> [Outcome; 14] {
+    let rejections = [
+        Rejection::NothingQuarantined("edge".into()),
+        Rejection::NothingToRevert("edge".into()),
+        Rejection::UnknownRollout(ROLLOUT),
+        Rejection::RolloutOver(ROLLOUT),
+        Rejection::RolloutSettled(ROLLOUT),
+        Rejection::ConfigurationInUse { configuration: "conf".into(), group: "edge".into() },
+        Rejection::ChangeOutdated,
+        Rejection::InvalidPlan { pointer: "/stages".into(), detail: "why".into() },
+        Rejection::RolloutOpen { rollout: ROLLOUT, started_by: "admin".into() },
+        Rejection::NoChange("edge".into()),
+        Rejection::VersionQuarantined("edge".into()),
+        Rejection::RolloutStarted(ROLLOUT),
+        Rejection::RolloutPaused(ROLLOUT),
+        Rejection::GateExceeded(ROLLOUT),
+    ];
+    rejections.map(Outcome::Rejected)
 }

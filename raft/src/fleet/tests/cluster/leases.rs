@@ -7,7 +7,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
-use crate::proposal::{CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteClock, ReleaseLease, RolloutMove};
+use crate::proposal::{CancelDispatch, DrainNode, ExpandDispatch, LeaveNode, NoteClock, ReleaseLease};
 
 fn busy(node: NodeId, fence: Fence) -> Outcome {
     rejected(Rejection::LeaseBusy { node, fence })
@@ -84,7 +84,7 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     assert_eq!(propose(&mut log, &note, Fence(fence.0 + 1)), stale);
     let unknown = note.clone().under_lease("expand".into(), fence);
     assert_eq!(log.outcome(unknown), rejected(Rejection::StaleLease("expand".into())));
-    let step = Proposal::MoveRollout(MoveRollout { group: "edge".into(), seen: 1, to: RolloutMove::Settle });
+    let step = Proposal::ExpandDispatch(ExpandDispatch { dispatch: DispatchId(1), cursor: None });
     let outcome = propose(&mut log, &step, fence);
     assert_eq!(outcome, log.outcome(step), "the inner rejection is returned");
     log.at(FleetTime::from_ms(TTL_MS)).tick(&[(SECOND, Epoch(1))]);

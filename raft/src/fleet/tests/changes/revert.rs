@@ -1,0 +1,106 @@
+//! Tests `revert` and `rollback`: where they lead, and that repeating them is harmless.
+
+use super::*;
+
+/// Returns a log in which version 1 and then version 2 have settled.
+fn after_two_releases() -> Log {
+    let mut log = Log::settled();
+    log.assign(2, Pace::AllAtOnce);
+    log.step(Step::End);
+    log
+}
+
+fn assert_nothing_to_revert(log: &mut Log, to: Option<u32>) {
+    assert_eq!(log.change(revert(to)), Err(Rejection::NothingToRevert("g".into())));
+}
+
+#[test]
+fn a_rollback_and_a_revert_end_the_same_rollout() {
+    for (uses_revert, has_settled) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut log = after_two_releases();
+        log.assign(3, Pace::SlowStart);
+        assert!(log.step(if has_settled { Step::Settle } else { OPEN }));
+        let withdrawn = log.newest().to.id;
+        if uses_revert { log.change(revert(None)) } else { log.steer(RolloutCommand::RollBack) }.unwrap();
+        assert_eq!(log.states(), [RolloutState::RollingBack, RolloutState::Succeeded]);
+        assert_eq!((&*log.newest().reason, log.group().withdrawn), ("rolled back by somebody", Some(withdrawn)));
+        assert_nothing_to_revert(&mut log, None);
+        log.step(Step::End);
+        assert_nothing_to_revert(&mut log, None);
+        assert_eq!(log.desired(), [2; 4]);
+    }
+}
+
+#[test]
+fn a_revert_after_a_rollout_ignores_the_plan_and_happens_once() {
+    assert_nothing_to_revert(&mut Log::settled(), None);
+    let mut log = after_two_releases();
+    log.put(PutGroup { plan: Some(Some(canary_plan(GateAction::RollBack))), ..put(2) }).unwrap();
+    log.change(revert(None)).unwrap();
+    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Running, RolloutState::Succeeded], [1; 4]));
+    assert_nothing_to_revert(&mut log, None);
+    log.step(Step::End);
+    assert_nothing_to_revert(&mut log, None);
+    log.put(unassign()).unwrap();
+    assert_eq!(log.desired(), [0; 4]);
+    log.change(revert(None)).unwrap();
+    assert_eq!(log.desired(), [1; 4], "a revert undoes the removal of the assignment");
+}
+
+#[test]
+fn a_revert_after_a_quarantine_stays_with_the_settled_release() {
+    let mut log = after_two_releases();
+    log.assign(3, Pace::SlowStart);
+    log.step(STOP);
+    log.change(revert(None)).unwrap();
+    assert_eq!((log.group().next(), log.desired()), (None, [2; 4]));
+    assert_nothing_to_revert(&mut log, None);
+}
+
+/// `apply` skips the withdrawn release, which is the one that the files still declare.
+#[test]
+fn going_further_back_keeps_the_first_release_withdrawn() {
+    for reverts_first in [false, true] {
+        let mut log = after_two_releases();
+        log.put(start(3, Some(scheduled_plan()))).unwrap();
+        let declared = log.newest().to.id;
+        if reverts_first {
+            log.change(revert(None)).unwrap();
+        }
+        log.change(revert(Some(1))).unwrap();
+        assert_eq!((log.desired(), log.group().withdrawn), ([1; 4], Some(declared)));
+        assert_nothing_to_revert(&mut log, Some(1));
+        let mut lifted = log.clone();
+        lifted.change(lift()).unwrap();
+        assert_eq!((lifted.desired(), lifted.group().withdrawn), ([1; 4], None));
+        log.change(revert(Some(3))).unwrap();
+        assert_ne!(log.group().withdrawn, Some(declared));
+        log.assign(2, Pace::SlowStart);
+        assert_eq!(log.group().withdrawn, None);
+    }
+}
+
+#[test]
+fn a_revert_does_not_assign_a_deleted_configuration_whose_files_still_exist() {
+    let mut log = Log::settled();
+    log.add_version("new", 1);
+    log.add_version("new", 4);
+    log.put(PutGroup { assign: Assign::version("new", None), ..put(0) }).unwrap();
+    log.step(Step::End);
+    log.delete_configuration("edge").unwrap();
+    assert_nothing_to_revert(&mut log, None);
+}
+
+#[test]
+fn a_rollback_restores_only_the_release_that_the_rollout_started_from() {
+    let mut log = Log::settled();
+    log.assign(2, Pace::AllAtOnce);
+    log.assign(3, Pace::SlowStart);
+    log.assign(2, Pace::SlowStart);
+    log.steer(RolloutCommand::RollBack).unwrap_err();
+    assert_eq!(log.desired(), [2; 4]);
+    log.put(unassign()).unwrap();
+    log.assign(3, Pace::AllAtOnce);
+    log.steer(RolloutCommand::RollBack).unwrap();
+    assert_eq!(log.desired(), [0; 4]);
+}

@@ -1,0 +1,116 @@
+//! Generates changes of groups, and steps of rollouts.
+
+use super::*;
+use crate::fleet::tests::changes::canary_plan;
+use crate::proposal::{
+    Arrival, Change, DeleteConfiguration, MoveRollouts, PutRolloutRules, Rendered, RolloutCommand, RolloutMove,
+    StageEdits, Start, Step,
+};
+use crate::records::{Gate, GateAction, Progress, RolloutRules, StagedPlan, Variables};
+
+fn name() -> impl Strategy<Value = Arc<str>> {
+    prop_oneof![4 => Just(Arc::from("a")), 2 => Just(Arc::from("b")), 1 => text()]
+}
+
+fn variables() -> impl Strategy<Value = Variables> {
+    prop::collection::btree_map(text(), text(), 0..2)
+}
+
+fn assign() -> impl Strategy<Value = Assign> {
+    let rendered = (config_hash(), variables(), config_hash())
+        .prop_map(|(template, variables, hash)| Box::new(Rendered { template, variables, hash }));
+    prop_oneof![
+        2 => Just(Assign::Keep),
+        1 => Just(Assign::Nothing),
+        5 => (name(), option::of(1..4_u32), option::weighted(0.2, rendered))
+            .prop_map(|(configuration, version, rendered)| Assign::Version { configuration, version, rendered }),
+    ]
+}
+
+fn plan() -> impl Strategy<Value = Option<Arc<StagedPlan>>> {
+    let plans = [canary_plan(GateAction::RollBack), canary_plan(GateAction::Pause)];
+    let scheduled = Arc::new(StagedPlan { start_at: Some(WallTime::from_ms(9)), ..(*plans[0]).clone() });
+    option::of(prop::sample::select([&plans[..], &[scheduled, Arc::default()]].concat()))
+}
+
+fn revision() -> impl Strategy<Value = Option<u64>> {
+    option::weighted(0.1, number())
+}
+
+fn put_group() -> impl Strategy<Value = PutGroup> {
+    let pace = option::of(prop::sample::select(vec![Pace::SlowStart, Pace::AllAtOnce]));
+    let start = option::weighted(0.2, plan().prop_map(|plan| Start { plan }));
+    let members = (option::weighted(0.8, any_selector()), option::of(any::<i32>()));
+    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), assign(), start)
+        .prop_map(|(name, revision, (selector, priority), pace, plan, variables, assign, start)| PutGroup {
+            name,
+            revision,
+            selector,
+            priority,
+            pace,
+            plan,
+            variables,
+            assign,
+            start,
+        })
+}
+
+fn edit() -> impl Strategy<Value = Edit> {
+    use RolloutCommand::{Advance, Cancel, Pause, Resume, RollBack};
+    let command = prop::sample::select(vec![Pause, Resume, RollBack, Cancel, Advance { stage: None }]);
+    let arrival = (name(), name(), any::<bool>()).prop_map(|(group, source, is_only)| Arrival {
+        group,
+        sources: vec![Arc::clone(&source)],
+        only_source: is_only.then_some(source),
+        releases: vec![None],
+    });
+    prop_oneof![
+        8 => put_group().prop_map(Edit::PutGroup),
+        1 => (name(), revision()).prop_map(|(name, revision)| Edit::DeleteGroup { name, revision }),
+        2 => (name(), revision(), option::of(assign())).prop_map(|(name, revision, to)| Edit::Revert { name, revision, to }),
+        2 => (name(), revision()).prop_map(|(name, revision)| Edit::Lift { name, revision }),
+        3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
+        1 => Just(Edit::PauseAll),
+        2 => arrival.prop_map(Edit::Arrive),
+    ]
+}
+
+/// Generates changes, their staged parts, and deletions of configurations.
+pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
+    let edits = || prop_oneof![2 => vec(edit(), 1), 1 => vec(edit(), 0..4)];
+    let staged = option::weighted(0.1, (0..2_u128, 0..3_u16));
+    let replaces = vec(number().prop_map(RolloutId), 0..2);
+    let (now, cluster) = (option::weighted(0.1, text()), option::weighted(0.02, text()));
+    prop_oneof![
+        12 => (option::weighted(0.1, number()), staged, edits(), now, replaces, cluster).prop_map(
+            |(basis, staged, edits, now, replaces, cluster)| Change { basis, staged, edits, now, replaces, cluster }.into()
+        ),
+        1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),
+        1 => text().prop_map(|name| DeleteConfiguration { name }.into()),
+    ]
+}
+
+/// Generates the proposals with which nodes drive rollouts.
+pub(in crate::fleet::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
+    let agents = || vec(agent(), 0..4);
+    let step = prop_oneof![
+        1 => option::of(number().prop_map(WallTime::from_ms)).prop_map(Step::Hold),
+        3 => (any::<u64>(), agents(), any::<u32>()).prop_map(|(threshold, named, size)| Step::Open { threshold, named, size }),
+        1 => agents().prop_map(Step::Replace),
+        1 => agents().prop_map(Step::MarkFailed),
+        2 => (prop::sample::select(&Gate::ALL[..]), any::<u32>()).prop_map(|(gate, agents)| Step::Stop { gate, agents }),
+        8 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End]),
+    ];
+    let one_move =
+        (number(), number(), 0..2_u32, option::weighted(0.9, step)).prop_map(|(id, revision, count, step)| {
+            let mut progress = Progress::default();
+            (progress.counts.confirmed, progress.counts.stranded) = (count, count);
+            RolloutMove { rollout: RolloutId(id), revision, failures_seen: 0, progress, step }
+        });
+    prop_oneof![
+        8 => vec(one_move, 1..3).prop_map(|moves| MoveRollouts { moves }.into()),
+        1 => (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
+            PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } }.into()
+        }),
+    ]
+}

@@ -1,0 +1,55 @@
+//! Checks the invariants of groups, rollouts and releases.
+
+use super::*;
+use crate::records::{Group, Rollout};
+
+pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
+    let has_effect = |name: &Arc<str>| applied.effects.contains(&Effect::GroupChanged { name: Arc::clone(name) });
+    for group in after.groups(None) {
+        let old = before.group(&group.name);
+        assert!(old == Some(group) || has_effect(&group.name));
+        assert!(old.is_none_or(|old| only_rollout_advanced(old, group) || group.revision > old.revision), "{group:?}");
+        check_releases(after, group);
+    }
+    for group in before.groups(None) {
+        assert!(after.group(&group.name).is_some() || has_effect(&group.name));
+    }
+    for rollout in after.rollouts(None) {
+        let is_unchanged = before.rollout(rollout.id).is_some_and(|old| only_notes_changed(old, rollout));
+        assert!(is_unchanged || applied.effects.contains(&Effect::RolloutChanged { rollout: rollout.id }));
+        assert_eq!(rollout.is_open(), after.open_rollout(&rollout.group) == Some(rollout), "one rollout is open");
+        if rollout.is_active() {
+            let group = after.group(&rollout.group).unwrap();
+            assert_eq!(after.target_release(group).map(|target| target.id), Some(rollout.to.id), "{rollout:?}");
+            assert_eq!(group.rollout, Some(rollout.id));
+            assert_eq!(after.quarantine(&group.name, rollout.to.id), None);
+            assert!(rollout.from.iter().all(|from| after.release(from.id).is_some()), "the way back is lost");
+        }
+    }
+}
+
+/// A group can render the releases that it offers, and one that has not settled is rolled out or quarantined.
+fn check_releases(fleet: &Fleet, group: &Group) {
+    for release in group.assigned.iter().chain(&group.settled) {
+        assert!(fleet.release(release.id).is_some(), "{group:?}");
+        assert_eq!(
+            fleet.find_version(&release.configuration, Some(release.version)).unwrap().template,
+            release.template
+        );
+    }
+    assert!(group.previous.iter().all(|previous| fleet.releases.get(&previous.id).is_some()), "{group:?}");
+    let is_rolled_out = fleet.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
+    assert!(group.next().is_none() || is_rolled_out || fleet.assigned_quarantine(group).is_some(), "{group:?}");
+}
+
+/// Returns `true` if the group differs only in the fields that its rollouts change.
+fn only_rollout_advanced(old: &Group, new: &Group) -> bool {
+    let Group { settled, previous, admission, rollout, .. } = old.clone();
+    Group { settled, previous, admission, rollout, ..new.clone() } == *old
+}
+
+/// Returns `true` if the rollout differs only in the fields that no task waits for.
+fn only_notes_changed(old: &Rollout, new: &Rollout) -> bool {
+    let Rollout { failures_seen, ways_back, continued_by, .. } = old.clone();
+    Rollout { failures_seen, ways_back, continued_by, ..new.clone() } == *old
+}
