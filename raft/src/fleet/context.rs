@@ -42,6 +42,8 @@ pub struct Context<'a> {
     dirty: BTreeSet<RowKey>,
     /// Changes to rows that are only on disk; `None` removes the row.
     puts: Vec<(RowKey, Option<Row>)>,
+    /// The number of rows that later parts of the entry need.
+    reserved_rows: usize,
     effects: Vec<Effect>,
     changed_dispatches: BTreeSet<DispatchId>,
 }
@@ -60,6 +62,7 @@ impl<'a> Context<'a> {
             change: None,
             dirty: BTreeSet::new(),
             puts: Vec::new(),
+            reserved_rows: 0,
             effects: Vec::new(),
             changed_dispatches: BTreeSet::new(),
         }
@@ -118,11 +121,21 @@ impl<'a> Context<'a> {
         self.changed_dispatches.insert(id);
     }
 
-    /// How many more rows this entry may change.
+    /// Sets rows aside for later parts of the entry, instead of those that were set aside before.
+    pub(super) fn reserve(&mut self, rows: usize) {
+        self.reserved_rows = rows;
+    }
+
+    /// Returns `true` if the entry has changed this row, so that changing it again needs no room.
+    pub(super) fn is_dirty(&self, key: &RowKey) -> bool {
+        self.dirty.contains(key)
+    }
+
+    /// How many more rows this part of the entry may change.
     pub(super) fn rows_left(&self) -> usize {
         let changed_rows = self.dirty.len() + self.puts.len();
         let audit_rows = self.client_address.map_or(0, |_| AUDIT_ROWS);
-        (ROWS_MAX - ROWS_RESERVED - audit_rows).saturating_sub(changed_rows)
+        (ROWS_MAX - ROWS_RESERVED - audit_rows).saturating_sub(changed_rows + self.reserved_rows)
     }
 
     pub(super) fn finish(mut self, outcome: Outcome) -> Applied {

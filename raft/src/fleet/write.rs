@@ -142,7 +142,8 @@ impl Fleet {
         let old = self.deliveries.get(&key).map(|old| old.state.clone());
         let new = delivery.state.clone();
         let is_push = |dispatch: &Arc<Dispatch>| dispatch.action == Action::PushConfig;
-        if new == DeliveryState::Queued && old.is_none() && self.dispatches.get(&key.0).is_some_and(is_push) {
+        let is_released = new == DeliveryState::Queued && matches!(old, None | Some(DeliveryState::Held));
+        if is_released && self.dispatches.get(&key.0).is_some_and(is_push) {
             self.forgive(cx, key.1);
         }
         self.derived.index_delivery(key, &new);

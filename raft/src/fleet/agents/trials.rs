@@ -14,6 +14,7 @@ use crate::fleet::context::Context;
 use crate::fleet::limits::WAYS_BACK_MAX;
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
 use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, Trial};
+use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
 const APPLY_TIMEOUT: &str = "apply timeout exceeded";
@@ -222,7 +223,7 @@ impl Fleet {
             let known = self.rollouts.get(&id).map_or(&[][..], |rollout| &rollout.ways_back);
             let way_back = way_back.filter(|it| !known.contains(it) && known.len() < WAYS_BACK_MAX);
             if (is_new_failure || way_back.is_some())
-                && cx.rows_left() > 1
+                && (cx.rows_left() > 1 || cx.is_dirty(&RowKey::Rollout(id)))
                 && let Some(rollout) = self.rollouts.get_mut(cx, &id)
             {
                 rollout.failures_seen = rollout.failures_seen.wrapping_add(is_new_failure.into());
@@ -258,9 +259,9 @@ impl Fleet {
     }
 
     /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
+    /// That changes the row of the agent.
     pub(in crate::fleet) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
-        let stored = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned();
-        if let Some(before) = stored.filter(|_| cx.rows_left() > 2) {
+        if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned() {
             let mut agent = (*before).clone();
             let way_back = self.way_back_of(&agent);
             let course = Arc::make_mut(&mut agent.course);

@@ -11,7 +11,7 @@ use crate::fleet::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState};
+use crate::records::{Action, DeliveryError, DeliveryState, Dispatch, DispatchState};
 
 /// Creates the next deliveries of a dispatch with a selector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,11 @@ impl Command for ExpandDispatch {
             return Err(Rejection::CursorMoved);
         }
         let dispatch = dispatch.clone();
-        let capacity = fleet.make_room_for_deliveries(cx)?;
+        let mut capacity = fleet.make_room_for_deliveries(cx)?;
+        if dispatch.action == Action::PushConfig {
+            // Each push may also change the row of its agent. One more row is needed for the dispatch.
+            capacity = capacity.min(cx.rows_left().saturating_sub(1) / 2);
+        }
         let step = fleet.find_matching_agents(&dispatch, expected_cursor, capacity);
         for (uid, is_capable) in &step.matching {
             let state = if !is_capable {

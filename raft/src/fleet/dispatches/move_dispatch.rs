@@ -189,6 +189,10 @@ impl Fleet {
     ) -> ChangedDeliveries {
         let mut released = 0;
         for uid in agents {
+            // A delivery may also change its dispatch and its agent. The rest stay held for the next batch.
+            if cx.rows_left() < 3 {
+                return changed_deliveries(released, true);
+            }
             if let Some(held) = self.delivery(id, *uid)
                 && held.state == DeliveryState::Held
             {

@@ -118,12 +118,13 @@ impl Command for NodeBatch {
         node.batch = self.number;
         fleet.put_node(cx, node);
         let owner = Owner { node: self.node, epoch: self.epoch, agents_max: self.agents_max };
-        // An entry may only change a limited number of rows. A rename also moves deliveries, and must leave enough rows
-        // for the operations that follow it.
+        // An entry may only change a limited number of rows. An operation may also change deliveries or a rollout, and
+        // must leave enough rows for the operations that follow it.
         let mut reserved_rows: usize = self.ops.iter().map(min_rows).sum();
         let mut outcomes = Vec::with_capacity(self.ops.len());
         for op in &self.ops {
             reserved_rows -= min_rows(op);
+            cx.reserve(reserved_rows);
             outcomes.push(match op {
                 SessionOp::Claim { uid, expect, transport, first } => {
                     fleet.claim(cx, owner, *uid, *expect, (*transport, first.as_deref()))
@@ -132,7 +133,7 @@ impl Command for NodeBatch {
                     fleet.release_session(cx, owner, *uid, *fence, (*reason, *last_sequence))
                 }
                 SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
-                SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to, reserved_rows),
+                SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to),
                 SessionOp::Enroll { uid, token, per_token_max } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
             });
         }

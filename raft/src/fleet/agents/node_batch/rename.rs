@@ -21,15 +21,13 @@ impl Fleet {
     ///
     /// Sent deliveries keep the old uid, because the node that sent them still refers to them by that uid.
     ///
-    /// An entry may only change a limited number of rows, of which later operations of the batch need `reserved_rows`.
-    /// Returns `TooLarge` if the rename needs more rows than remain.
+    /// Returns `TooLarge` if the rename needs more rows than the entry has left.
     pub(super) fn rename(
         &mut self,
         cx: &mut Context<'_>,
         owner: Owner,
         from: InstanceUid,
         to: InstanceUid,
-        reserved_rows: usize,
     ) -> OpOutcome {
         let Some(agent) = self.agents.get(&from) else {
             return OpOutcome::NotOwner;
@@ -39,8 +37,7 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         let enrollment_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let needed_rows = reserved_rows + RENAME_ROWS + enrollment_rows;
-        let Some(spare_rows) = cx.rows_left().checked_sub(needed_rows) else {
+        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows) else {
             return OpOutcome::TooLarge;
         };
         // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
