@@ -49,7 +49,7 @@ impl Fleet {
         group.variables = put.variables.clone().unwrap_or(group.variables);
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         if put.assign != Assign::Keep {
-            let release = self.store_release(cx, &put.assign)?;
+            let release = self.store_release(cx, &group, &put.assign)?;
             if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
@@ -67,8 +67,13 @@ impl Fleet {
         Ok(())
     }
 
-    /// Stores the release that an edit assigns, and returns it.
-    fn store_release(&mut self, cx: &mut Context<'_>, assign: &Assign) -> Result<Option<ReleaseRef>, Rejection> {
+    /// Stores the release that an edit assigns to a group, and returns it.
+    fn store_release(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        assign: &Assign,
+    ) -> Result<Option<ReleaseRef>, Rejection> {
         let Assign::Version { configuration, version, rendered } = assign else {
             return Ok(None);
         };
@@ -78,7 +83,9 @@ impl Fleet {
             Some(it) if it.template == found.template => (found.rendered_to(it.hash), it.variables.clone()),
             Some(_) => return Err(Rejection::ChangeOutdated),
         };
-        self.put_release(cx, Release { reference: reference.clone(), variables })?;
+        if group.assigned.as_ref() != Some(&reference) {
+            self.put_release(cx, Release { reference: reference.clone(), variables })?;
+        }
         Ok(Some(reference))
     }
 
@@ -107,7 +114,7 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
         let mut group = self.group_at_revision(name, revision)?;
-        let named = to.map(|to| self.store_release(cx, to)?.ok_or_else(nothing_to_revert)).transpose()?;
+        let named = to.map(|to| self.store_release(cx, &group, to)?.ok_or_else(nothing_to_revert)).transpose()?;
         let leads_to =
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
@@ -120,7 +127,10 @@ impl Fleet {
         let target = if is_blocked && leads_to(group.settled.as_ref()) {
             group.settled.clone()
         } else {
-            let target = named.or_else(|| group.previous.clone().filter(|it| self.release(it.id).is_some()));
+            let exists = |it: &ReleaseRef| {
+                self.find_version(&it.configuration, Some(it.version)).is_ok_and(|found| found.template == it.template)
+            };
+            let target = named.or_else(|| group.previous.clone().filter(exists));
             let target = target.filter(|target| group.assigned.as_ref().is_none_or(|it| it.id != target.id));
             let target = target.ok_or_else(nothing_to_revert)?;
             if self.quarantine(name, target.id).is_some() {
@@ -147,7 +157,9 @@ impl Fleet {
                 group.variables = variables;
             }
         }
-        group.withdrawn = group.assigned.as_ref().map(|assigned| assigned.id);
+        // After several steps back, the files of `apply` still declare the release that was withdrawn first.
+        let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
+        group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
         assign(group, target);
         group.previous = None;
     }
