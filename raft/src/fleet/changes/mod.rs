@@ -85,10 +85,14 @@ impl Fleet {
         if is_effective || change.staged.is_some() {
             self.staged_edits.clear(cx);
         }
+        let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
         if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
-            let groups: Vec<&str> = session.intents.keys().map(|name| &**name).collect();
-            cx.audit("change.now", &groups.join(", "), Json::Null, Json::object([("reason", Json::from(reason))]));
+            cx.audit("change.now", &groups(), Json::Null, Json::object([("reason", Json::from(reason))]));
+        } else if is_effective && self.audit() == before.audit() {
+            // No edit has changed a record, but the change ends a plan.
+            let replaced = Json::List(change.replaces.iter().map(Json::text).collect());
+            cx.audit("rollout.replace", &groups(), Json::Null, Json::object([("replaces", replaced)]));
         }
         Ok(self.summarize(before, &edits))
     }

@@ -109,7 +109,7 @@ impl Fleet {
         let starts = match it.intent.cause {
             Cause::Started(_) => true,
             _ if has_newcomers => true,
-            _ if is_open => it.under_way().is_some_and(|open| restarts(it, open, &group)),
+            _ if is_open => it.under_way().map_or(!is_settled, |open| restarts(it, open, &group)),
             Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
             Cause::Assigned | Cause::Reverted | Cause::Lifted => has_work,
             Cause::None => false,
@@ -125,7 +125,7 @@ impl Fleet {
 
     /// Checks an operator's request for a rollout.
     fn check_can_start(&self, cx: &Context<'_>, it: &Situation<'_>, group: &Group) -> Result<(), Rejection> {
-        let is_current = group.next().is_none() && group.admission == Admission::All;
+        let is_current = group.assigned.is_none() || group.next().is_none() && group.admission == Admission::All;
         let blocking = it.open.as_ref().filter(|open| {
             // Returning to the settled release is a rollback of the open rollout, not a new one.
             if is_current { open.is_under_way() } else { !it.leaves_plan_of(open) && !self.has_done_its_work(cx, open) }
@@ -187,8 +187,11 @@ impl Fleet {
                 // Files that have failed before are never offered to all agents at once, even with other values.
                 let mut quarantines = self.quarantines(&group.name).iter();
                 let has_failed = *cause == Cause::Lifted || quarantines.any(|it| it.release.template == to.template);
+                // Neither a rename nor arriving agents end a slow start.
+                let is_slow = it.under_way().is_some_and(|open| !it.leaves_plan_of(open));
+                let stays_slow = is_slow && *cause == Cause::None && !it.intent.has_new_plan;
                 match standing_plan(group) {
-                    RolloutPlan::AllAtOnce if has_failed => RolloutPlan::SlowStart,
+                    RolloutPlan::AllAtOnce if has_failed || stays_slow => RolloutPlan::SlowStart,
                     plan => plan,
                 }
             }
@@ -236,12 +239,12 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if a rollout must start again although its release stays: its group has a new name, the operator
+/// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
 /// leaves its plan, or it follows a pace that the group no longer has.
 fn restarts(it: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
     let is_hurried = it.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan = it.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
-    open.group != group.name || it.change.replaces.contains(&open.id) || is_hurried || has_new_plan
+    group.rollout != Some(open.id) || it.change.replaces.contains(&open.id) || is_hurried || has_new_plan
 }
 
 fn standing_plan(group: &Group) -> RolloutPlan {
