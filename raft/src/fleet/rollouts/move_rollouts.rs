@@ -139,7 +139,9 @@ impl Fleet {
         match *step {
             Step::End => return self.end_rollout(cx, rollout),
             _ if !rollout.is_active() => return,
-            Step::Stop { gate, agents } => return self.stop_at_gate(cx, rollout, gate, agents),
+            Step::Stop { gate, agents } if rollout.gate.is_none() => {
+                return self.stop_at_gate(cx, rollout, gate, agents);
+            }
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
                 (rollout.held_until, rollout.offering_since) = (until, cx.fleet_time);
@@ -156,7 +158,7 @@ impl Fleet {
                     self.record_rollout_event(cx, "rollout.stage_opened", &rollout, ("reason", text));
                 }
             }
-            Step::Settle if rollout.is_under_way() && rollout.state == RolloutState::Running => {
+            Step::Settle if may_settle(&rollout) => {
                 let Some(mut group) = self.groups.get(&rollout.group).map(|group| (**group).clone()) else {
                     return;
                 };
@@ -205,6 +207,16 @@ impl Fleet {
         self.add_quarantine(cx, &group.name, quarantine);
         self.put_group_record(cx, group);
     }
+}
+
+/// Returns `true` if the release may settle. No stage of an operator's plan is skipped, unless the release replaces no
+/// other files: all members may have it already.
+fn may_settle(rollout: &Rollout) -> bool {
+    let replaces_files = rollout.from.as_ref().is_some_and(|from| from.hash != rollout.to.hash);
+    let has_stages_left = rollout
+        .staged_plan()
+        .is_some_and(|plan| !rollout.is_between_stages() || replaces_files && rollout.stages.len() < plan.stages.len());
+    rollout.is_under_way() && rollout.state == RolloutState::Running && !has_stages_left
 }
 
 fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
