@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::fleet::Fleet;
-use crate::ids::{BodyHash, ConfigHash, InstanceUid, ReleaseId, RolloutId};
+use crate::ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 use crate::mutants::{self, Mutant};
 use crate::records::{Admission, AgentKind, AgentRecord, Group, ReleaseRef, Rollout, RolloutState, Trial};
 
@@ -66,7 +66,7 @@ impl Fleet {
             return Desired { group, ..Desired::default() };
         }
         let given = group.as_deref().and_then(|group| self.given_by(group, agent));
-        let has_failed = given.is_some_and(|(release, basis)| self.has_failed_with(agent, release.id, basis));
+        let has_failed = given.is_some_and(|(release, basis)| self.has_failed_with(agent, release, basis));
         let (version, basis) = match given {
             Some((release, basis)) if !has_failed => (Some(release), basis),
             Some((release, basis)) => {
@@ -113,11 +113,18 @@ impl Fleet {
         Some((admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
     }
 
-    /// Returns `true` if the agent's trial of this release has failed. Only a new rollout tries again.
-    fn has_failed_with(&self, agent: &AgentRecord, release: ReleaseId, basis: Basis) -> bool {
+    /// Returns `true` if the release has failed on the agent. Only a new rollout tries again.
+    fn has_failed_with(&self, agent: &AgentRecord, release: &ReleaseRef, basis: Basis) -> bool {
         agent.trial().is_some_and(|trial| {
             let is_retried = matches!(basis, Basis::Rollout(id) if trial.rollout != Some(id));
-            trial.release == release && trial.failure.is_some() && !is_retried
+            let has_failed = if trial.release == release.id {
+                trial.failure.is_some()
+            } else {
+                // The agent skipped the release before this trial, and must not get it on the way back.
+                let was_skipped = ![trial.way_back, agent.course.release].contains(&Some(release.id));
+                was_skipped && agent.config.failed_hash == Some(release.hash) && self.is_given_up(trial)
+            };
+            has_failed && !is_retried
         })
     }
 
