@@ -15,7 +15,6 @@ impl From<Rejection> for Problem {
             | Rejection::Gap { .. }
             | Rejection::CursorMoved
             | Rejection::NotForOperators
-            | Rejection::StaleRollout(_)
             | Rejection::LeaseBusy { .. }
             | Rejection::StaleLease(_)
             | Rejection::NotUnderLease
@@ -33,7 +32,8 @@ impl From<Rejection> for Problem {
             Rejection::LimitReached { .. } => Code::LimitReached,
             Rejection::NothingQuarantined(_) => Code::NothingQuarantined,
             Rejection::NothingToRevert(_) => Code::NothingToRevert,
-            Rejection::RevisionMismatch { .. } | Rejection::RenderingOutdated(_) => Code::PreconditionFailed,
+            Rejection::RevisionMismatch { .. } => Code::PreconditionFailed,
+            Rejection::ChangeOutdated => Code::Overloaded,
             Rejection::SelectorMissing => Code::ValidationFailed,
             Rejection::TooLarge(_) => Code::PayloadTooLarge,
             Rejection::UnknownAgent(_) => Code::AgentNotFound,
@@ -50,7 +50,6 @@ impl From<Rejection> for Problem {
             Rejection::RolloutSettled(_) => Code::RolloutSettled,
             Rejection::RolloutStarted(_) => Code::RolloutStarted,
             Rejection::RolloutPaused(_) => Code::RolloutPaused,
-            Rejection::RolloutNotStaged(_) => Code::RolloutNotStaged,
             Rejection::GateExceeded(_) => Code::GateExceeded,
             Rejection::NoChange(_) => Code::NoChange,
             Rejection::VersionQuarantined(_) => Code::VersionQuarantined,

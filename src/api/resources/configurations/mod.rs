@@ -17,16 +17,14 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
-    Upload, file_metadata, find_configuration, find_version, hash_files, is_stored, read_files, staging_proposals,
-    synopsis,
+    Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
-use ampora_proto::config::Files;
-use ampora_raft::ids::ConfigHash;
+use ampora_raft::ids::{ConfigHash, ReleaseId};
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
-use ampora_raft::records::{Configuration, Rendering, Role, Version};
+use ampora_raft::records::{Configuration, Release, Role, Version};
 use ampora_rest::configurations::{
     ConfigurationList, ConfigurationListQuery, ConfigurationUser, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, UploadQuery,
     VersionQuery, VersionWithFiles,
@@ -47,6 +45,7 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{PageRequest, name_contains, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
+use crate::http::run_change::stage_files;
 use crate::http::{auth, precondition};
 
 /// `GET /configurations`.
@@ -135,15 +134,15 @@ async fn version(
     }
     let mut files = read_files(&api, version.hash).await?;
     let mut metadata = version_body(&configuration.name, version, reader.caller.role);
-    let rendering = find_rendering(&api, version, query.hash.as_deref())?;
+    let release = find_release(&api, version, query.hash.as_deref())?;
     let body = heavy(move || {
-        if let Some(mut rendering) = rendering {
+        if let Some(mut release) = release {
             if !is_raw {
-                secret_variables::mask(&files, &mut rendering.values);
+                secret_variables::mask(&files, &mut release.variables);
             }
-            if let Ok(rendered) = variables::render(&files, &rendering.values) {
+            if let Ok(rendered) = variables::render(&files, &release.variables) {
                 files = rendered;
-                metadata.hash = rendering.hash.to_string();
+                metadata.hash = release.reference.hash.to_string();
             }
         }
         with_files(metadata, &files, is_raw)
@@ -152,8 +151,8 @@ async fn version(
     body.map(Json).map_err(|error| read_error(&error))
 }
 
-/// Returns the variable values that produce the requested `hash` from `version`, if a group still stores them.
-fn find_rendering(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<Rendering>, Problem> {
+/// Returns the release of `version` whose rendered files have the requested `hash`, if it is still stored.
+fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<Release>, Problem> {
     let Some(text) = hash else {
         return Ok(None);
     };
@@ -162,8 +161,7 @@ fn find_rendering(api: &Api, version: &Version, hash: Option<&str>) -> Result<Op
         Problem::at(Code::InvalidParameter, "/query/hash", detail)
     })?;
     let view = api.backend.view();
-    let mut renderings = view.fleet.renderings(ConfigHash(hash));
-    Ok(renderings.find(|found| found.template == version.hash).cloned())
+    Ok(view.fleet.release(ReleaseId::of(version.hash, ConfigHash(hash))).map(|release| (**release).clone()))
 }
 
 /// Looks up a version by its number or as `newest`. `pointer` is the location of `text` in the request.
@@ -215,9 +213,7 @@ async fn create(
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
     let hash = hash_files(&api.backend.view().fleet, &files);
-    if !is_stored(&api.backend.view().fleet, hash) {
-        stage(&api, &write, hash, &files).await?;
-    }
+    stage_files(&api, &write, hash, &files).await?;
     let version = CreateVersion {
         configuration: Arc::clone(&name),
         hash,
@@ -232,12 +228,4 @@ async fn create(
     let configuration = find_configuration(&api.backend.view().fleet, &name)?.clone();
     let body = created_version(&configuration, &version, findings);
     Ok(with_etag(status, body, configuration.newest))
-}
-
-/// Writes the encoded files to the log, one part per entry.
-async fn stage(api: &Api, write: &WriteRequest, hash: ConfigHash, files: &Files) -> Result<(), Problem> {
-    for proposal in staging_proposals(hash, files)? {
-        api.backend.submit(write.step_origin(), proposal).await?.outcome.check()?;
-    }
-    Ok(())
 }
