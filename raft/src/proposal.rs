@@ -212,6 +212,7 @@ proposals! {
     MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
     ChangeRegion(Box<ChangeRegion>) in regions::change_region,
     NoteBackup(NoteBackup) in backups::note_backup,
+    StreamLogs(StreamLogs) in agents::stream_logs,
 }
 
 impl Proposal {

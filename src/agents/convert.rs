@@ -130,6 +130,7 @@ pub fn to_update(
         health,
         config: report.remote_config_status.as_ref().map(config_report),
         sent_hash: None,
+        sent_telemetry: None,
         effective,
         pipelines: parts.pipelines,
         components_hash: components.filter(|list| !list.hash.is_empty()).map(|list| clip_hash(&list.hash)),

@@ -50,6 +50,7 @@ pub mod sockets;
 pub mod source;
 pub mod sweep;
 pub mod takeovers;
+pub mod telemetry;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod timers;

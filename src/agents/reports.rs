@@ -242,6 +242,7 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         health: later.health.or(earlier.health),
         config: later.config.or(earlier.config),
         sent_hash: later.sent_hash.or(earlier.sent_hash),
+        sent_telemetry: later.sent_telemetry.or(earlier.sent_telemetry),
         effective: later.effective.or(earlier.effective),
         pipelines: match (later.effective, later.sent_hash) {
             (None, None) => earlier.pipelines,
@@ -275,6 +276,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || is_new_failure(update, record)
         || recovers_after_offer(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())
+        || differs(update.sent_telemetry.as_ref(), Some(&record.course.telemetry))
     {
         return Urgency::Immediate;
     }

@@ -59,7 +59,7 @@ impl OverlapCounts {
 pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.target_release_for(group, record));
-    version.is_some_and(|version| record.accepts_config() && !record.runs(version.hash))
+    version.is_some_and(|version| record.accepts_config() && !record.runs(version))
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
@@ -123,8 +123,8 @@ impl MemberCounts {
             *self.running_by_hash.entry(hash).or_default() += 1;
         }
         if let Some(target) = fleet.target_release_for(group, record) {
-            self.affected += usize::from(record.accepts_config() && !record.runs(target.hash));
-            self.confirmed += usize::from(record.runs(target.hash) && !has_failed);
+            self.affected += usize::from(record.accepts_config() && !record.runs(target));
+            self.confirmed += usize::from(record.runs(target) && !has_failed);
         }
     }
 }

@@ -79,12 +79,12 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, 
     let is_assigned = desired.group.as_ref().is_some_and(|group| group.assigned.is_some());
     let withheld = why_withheld(record, desired, fleet);
     match &desired.version {
-        version if !is_assigned && version.as_ref().is_none_or(|way_back| record.runs(way_back.hash)) => {
+        version if !is_assigned && version.as_ref().is_none_or(|way_back| record.runs(way_back)) => {
             ConfigCondition::Unmanaged
         }
         _ if !record.accepts_config() => ConfigCondition::NoCapability,
         _ if desired.has_failed => ConfigCondition::Failed,
-        Some(version) if record.runs(version.hash) => {
+        Some(version) if record.runs(version) => {
             let condition = evidence(record, version);
             withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
         }
@@ -112,7 +112,8 @@ fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
 /// unknown until the agent has said what it runs.
 pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
     let assigned = desired.group.as_ref()?.assigned.as_ref()?;
-    let is_offered = desired.version.as_ref().is_some_and(|version| version.hash == assigned.hash);
+    let is_offered =
+        desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
     (!is_offered && !record.course.is_unverified).then_some(assigned)
 }
 
@@ -147,7 +148,7 @@ pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bo
     let keeps_withdrawn = |trial: &Trial| {
         fleet.rollout_of(trial).filter(|rollout| rollout.is_withdrawn()).is_some_and(|rollout| {
             // An agent that has failed may have refused the release, or gone back by itself.
-            trial.failure.is_none() || record.running_hash().is_none_or(|hash| hash == rollout.to.hash)
+            trial.failure.is_none() || !record.runs_other_than(&rollout.to)
         })
     };
     let open = || desired.group.as_ref().and_then(|group| fleet.open_rollout(&group.name));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::limits::{FAILED_STEP, FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
 use ampora_raft::fleet::{Basis, Fleet};
 use ampora_raft::ids::{InstanceUid, RolloutId};
-use ampora_raft::records::{AgentRecord, Gate, Group, ReleaseReason, Rollout, RolloutFailure, Trial};
+use ampora_raft::records::{AgentRecord, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure, Trial};
 use ampora_time::FleetTime;
 
 use crate::coverage::Coverage;
@@ -68,10 +68,8 @@ pub(crate) struct Returns {
 
 /// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
 pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
-    let (hash, trial) = (rollout.to.hash, agent.trial().filter(|trial| trial.release == rollout.to.id));
-    agent.runs(hash)
-        && agent.config.sent_hash.is_none_or(|sent| sent == hash)
-        && trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial))
+    let trial = agent.trial().filter(|trial| trial.release == rollout.to.id);
+    agent.stays_on(&rollout.to) && trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial))
 }
 
 impl<'a> Censuses<'a> {
@@ -166,7 +164,7 @@ impl Census {
             }
             if trial.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
-        tally.add(standing, failure.map(|failure| failure.gate), agent.runs(rollout.to.hash));
+        tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
     }
 
     /// Replaces a standing that speaks against the release if the agent is a guest.
@@ -199,15 +197,18 @@ impl Returns {
     fn add(&mut self, fleet: &Fleet, rollout: &Rollout, (agent, trial): (&AgentRecord, &Trial)) {
         let desired = fleet.desired(agent);
         // The agent has refused the release, or gone back by itself.
-        let is_rid_of_it = trial.failure.is_some() && agent.running_hash().is_some_and(|hash| hash != rollout.to.hash);
+        let is_rid_of_it = trial.failure.is_some() && agent.runs_other_than(&rollout.to);
         let has_left = agent.released().is_some_and(|released| released.reason == ReleaseReason::Goodbye);
         let is_reachable = fleet.session_valid(agent) && fleet.silence(agent).is_none();
-        match desired.version.filter(|it| it.hash != rollout.to.hash || desired.basis != Basis::Kept) {
+        let is_same = |release: &ReleaseRef| agent.offer_of(release) == agent.offer_of(&rollout.to);
+        match desired.version.filter(|it| !is_same(it) || desired.basis != Basis::Kept) {
             None => self.stranded += u32::from(!is_rid_of_it && !has_left && !agent.course.is_unverified),
             // Another group gives the agent the same release.
-            Some(way_back) if way_back.hash == rollout.to.hash => {}
-            Some(way_back) if !is_reachable || agent.runs(way_back.hash) => {}
-            Some(way_back) if agent.config.failed_hash == Some(way_back.hash) => self.failed += 1,
+            Some(way_back) if is_same(&way_back) => {}
+            Some(way_back) if !is_reachable || agent.runs(&way_back) => {}
+            Some(way_back) if agent.config.failed_hash == Some(way_back.hash) && way_back.hash != rollout.to.hash => {
+                self.failed += 1
+            }
             Some(_) => self.pending += 1,
         }
     }

@@ -42,11 +42,13 @@ impl AgentImpact {
         let [from_group, to_group] = [&old, &new].map(|it| it.group.as_ref().map(|group| Arc::clone(&group.name)));
         let is_counted =
             agent.accepts_config() && !(mutants::is_active(Mutant::MovesNotAnnounced) && from_group != to_group);
-        let old_hash = old.version.as_ref().map(|release| release.hash);
+        let old_offer = old.version.as_ref().map(|release| agent.offer_of(release));
         // An agent with an unanswered offer may be about to switch, whatever it has confirmed.
-        let has = |it: &ReleaseRef| agent.runs(it.hash) && agent.config.sent_hash.is_none_or(|sent| sent == it.hash);
-        let at_once =
-            new.version.clone().filter(|release| is_counted && old_hash != Some(release.hash) && !has(release));
+        let has = |it: &ReleaseRef| agent.stays_on(it);
+        let at_once = new
+            .version
+            .clone()
+            .filter(|release| is_counted && old_offer != Some(agent.offer_of(release)) && !has(release));
         let was_coming = coming(before, &old, agent).map(|(id, _)| id);
         let later = coming(after, &new, agent)
             .filter(|(id, release)| is_counted && was_coming != Some(*id) && (at_once.is_some() || !has(release)));
@@ -69,7 +71,8 @@ impl AgentImpact {
 /// Returns the rollout that has yet to reach an agent, and its release.
 fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a ReleaseRef)> {
     let open = fleet.open_rollout(&desired.group.as_ref()?.name)?;
-    let has_it = desired.has_failed || desired.version.as_ref().is_some_and(|release| release.hash == open.to.hash);
+    let has_it = desired.has_failed
+        || desired.version.as_ref().is_some_and(|release| agent.offer_of(release) == agent.offer_of(&open.to));
     (open.is_under_way() && agent.can_run(&open.to) && !has_it).then_some((open.id, &open.to))
 }
 

@@ -191,7 +191,7 @@ impl Planner<'_> {
         let Rollout { from, to, .. } = self.rollout;
         self.census.coverage.is_empty()
             && self.census.unchanged[Works] > 0
-            && from.as_ref().is_none_or(|it| it.hash == to.hash)
+            && from.as_ref().is_none_or(|it| (it.hash, it.telemetry) == (to.hash, to.telemetry))
     }
 
     fn open_stage(&self) -> Next {

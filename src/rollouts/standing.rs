@@ -66,7 +66,7 @@ impl Standing {
         let released = agent.released().filter(|_| agent.session.is_none());
         let reason = released.map_or(ReleaseReason::OwnerDied, |released| released.reason);
         let Some(trial) = trial else {
-            let has_it = agent.runs(rollout.to.hash) && agent.config.sent_hash.is_none_or(|it| it == rollout.to.hash);
+            let has_it = agent.stays_on(&rollout.to);
             let has_just_lost_its_node = matches!(reason, ReleaseReason::OwnerDied | ReleaseReason::Drained)
                 && released.is_none_or(|released| released.at >= rollout.counted_since);
             let standing = match (is_connected, is_stale, has_it) {
@@ -94,10 +94,20 @@ impl Standing {
             }
             _ if agent.is_unhealthy() => (Suspect, trial.fails_at(rules.unhealthy_limit_ms()).map(|(at, _)| at)),
             _ if is_stale => (Stale, None),
-            _ if agent.runs(rollout.to.hash) => (Works, None),
-            _ => until(answer_by, Pending, Silent),
+            _ if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
+            _ if switches_only_telemetry(fleet, rollout, trial) => until(trial.offered_at + RESTART_MS, Pending, Works),
+            _ => (Works, None),
         }
     }
+}
+
+/// How long an agent has to report that the restart for an offer of telemetry went wrong. It reports no success. A
+/// supervisor gives its collector five seconds.
+const RESTART_MS: u64 = 6_000;
+
+fn switches_only_telemetry(fleet: &Fleet, rollout: &Rollout, trial: &Trial) -> bool {
+    let way_back = trial.way_back.and_then(|id| fleet.release(id)).map(|release| &release.reference);
+    way_back.is_some_and(|it| it.hash == rollout.to.hash && it.telemetry != rollout.to.telemetry)
 }
 
 /// The number of agents with each standing, and the counts that operators see.

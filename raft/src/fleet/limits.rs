@@ -287,3 +287,18 @@ pub const REPORTED_ERROR_BYTES_MAX: usize = DETAIL_BYTES_MAX - 64;
 
 /// The maximum size of a hash chosen by an agent.
 pub const OPAQUE_HASH_BYTES_MAX: usize = 64;
+
+/// The maximum number of addresses of one group.
+pub const ADDRESSES_MAX: usize = 16;
+
+/// The maximum length of an address: a host name, a colon and a port.
+pub const ADDRESS_BYTES_MAX: usize = 259;
+
+/// The maximum length of the URL to which an agent sends its own telemetry.
+pub const TELEMETRY_URL_BYTES_MAX: usize = 512;
+
+/// The maximum number of log streams that are open at the same time.
+pub const LOG_STREAMS_MAX: usize = 64;
+
+/// The longest time for which one request opens a log stream.
+pub const LOG_STREAM_SECONDS_MAX: u32 = 3600;

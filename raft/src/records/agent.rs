@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Course, Health, PipelineSet, Trial};
+use super::{Course, Health, PipelineSet, ReleaseRef, TelemetryOffer, Trial};
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
@@ -28,7 +28,7 @@ pub struct AgentRecord {
     pub health: Option<Health>,
     /// The state of the agent's remote configuration.
     pub config: ConfigState,
-    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 1 KiB.
+    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 2 KiB.
     pub course: Arc<Course>,
     /// SHA-256 of the reported effective configuration.
     pub effective: Option<BodyHash>,
@@ -87,6 +87,31 @@ impl AgentRecord {
         self.capabilities & 0x1000 != 0
     }
 
+    /// Returns `true` if the agent can send its own metrics (`ReportsOwnMetrics`).
+    pub fn reports_own_metrics(&self) -> bool {
+        self.capabilities & 0x40 != 0
+    }
+
+    /// Returns `true` if the agent can send its own log (`ReportsOwnLogs`).
+    pub fn reports_own_logs(&self) -> bool {
+        self.capabilities & 0x80 != 0
+    }
+
+    /// Returns `true` if the agent can send its own metrics, was asked for them, and that offer has not been withdrawn.
+    pub fn sent_telemetry(&self) -> bool {
+        self.reports_own_metrics() && self.course.telemetry.is_some()
+    }
+
+    /// Returns what a release offers this agent. The agent cannot tell two releases apart whose offers are equal.
+    pub fn offer_of(&self, release: &ReleaseRef) -> Offer {
+        Offer { hash: release.hash, telemetry: release.telemetry && self.reports_own_metrics() }
+    }
+
+    /// Returns the files with this hash, together with the telemetry that the agent was offered last.
+    pub(crate) fn offered_with(&self, hash: ConfigHash) -> Offer {
+        Offer { hash, telemetry: self.sent_telemetry() }
+    }
+
     /// Returns the hash of the configuration that the agent reports as applied. If the agent cannot report it, returns
     /// the last hash that was sent to the agent.
     pub fn running_hash(&self) -> Option<ConfigHash> {
@@ -98,9 +123,20 @@ impl AgentRecord {
         config.reported().filter(|hash| config.status == ConfigStatus::Applied && config.failed_hash != Some(*hash))
     }
 
-    /// Returns `true` if the agent has confirmed the configuration with this hash.
-    pub fn runs(&self, hash: ConfigHash) -> bool {
-        self.running_hash() == Some(hash)
+    /// Returns `true` if the agent has confirmed the files of a release, and was offered its telemetry. Agents do not
+    /// confirm telemetry.
+    pub fn runs(&self, release: &ReleaseRef) -> bool {
+        self.running_hash().is_some_and(|hash| self.offered_with(hash) == self.offer_of(release))
+    }
+
+    /// Returns `true` if the agent has confirmed files, but does not [run](Self::runs) this release.
+    pub fn runs_other_than(&self, release: &ReleaseRef) -> bool {
+        self.running_hash().is_some() && !self.runs(release)
+    }
+
+    /// Returns `true` if the agent [runs](Self::runs) a release, and has not been sent other files since.
+    pub fn stays_on(&self, release: &ReleaseRef) -> bool {
+        self.runs(release) && self.config.sent_hash.is_none_or(|sent| sent == release.hash)
     }
 
     /// The stored names of custom capabilities.
@@ -196,6 +232,15 @@ pub enum ConfigStatus {
     Applying,
     /// The agent could not apply the configuration.
     Failed,
+}
+
+/// The part of a release that reaches one agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The hash of the files.
+    pub hash: ConfigHash,
+    /// Whether the agent is asked for its own metrics.
+    pub telemetry: bool,
 }
 
 /// The reported and sent remote configurations of an agent.
@@ -308,6 +353,9 @@ pub struct AgentUpdate {
     pub config: Option<ConfigReport>,
     /// The hash of an offer that was sent to the agent.
     pub sent_hash: Option<ConfigHash>,
+    /// An offer of own telemetry that was sent to the agent, or `Some(None)` for its withdrawal. If it belongs to a
+    /// release, the same update has the release's hash as `sent_hash`, even if the agent had those files already.
+    pub sent_telemetry: Option<Option<Arc<TelemetryOffer>>>,
     /// A new effective configuration.
     pub effective: Option<BodyHash>,
     /// The pipelines of `effective`, if they are known and it was reported after `sent_hash` was sent.

@@ -20,11 +20,11 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Returns one of the versions as a release without variables.
+    /// Returns one of the versions as a release without variables and telemetry.
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
-        let (id, configuration) = (ReleaseId::of(hash, hash), Arc::clone(&self.name));
-        ReleaseRef { id, configuration, version: number, template: hash, hash, synopsis }
+        let (id, configuration) = (ReleaseId::of(hash, hash, false), Arc::clone(&self.name));
+        ReleaseRef { id, configuration, version: number, template: hash, hash, telemetry: false, synopsis }
     }
 }
 

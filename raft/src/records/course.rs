@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
-use super::Gate;
+use super::{Gate, TelemetryOffer};
 use crate::ids::{ReleaseId, RolloutId};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
@@ -21,6 +21,8 @@ pub struct Course {
     pub release: Option<ReleaseId>,
     /// The latest attempt to move the agent to another release. A return to the way back is not an attempt.
     pub trial: Option<Trial>,
+    /// The last offer of own telemetry that was sent to the agent, unless it has been withdrawn.
+    pub telemetry: Option<Arc<TelemetryOffer>>,
 }
 
 /// An attempt to move an agent to a release.
@@ -52,6 +54,8 @@ pub struct BadHealth {
     pub precedes_offer: bool,
     /// Whether the agent has been healthy with the release. Until then, bad health is the restart that applies it.
     pub has_worked: bool,
+    /// Whether an offer of telemetry alone restarts the collector. The next bad health counts only if it lasts.
+    pub expects_restart: bool,
     /// How often bad health has begun.
     pub episodes: u8,
     /// The duration of earlier bad health while the agent was connected, in milliseconds.

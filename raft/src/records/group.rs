@@ -27,6 +27,10 @@ pub struct Group {
     pub plan: Option<Arc<StagedPlan>>,
     /// The values for later releases.
     pub variables: Variables,
+    /// Whether the assigned release, and later ones, ask agents for their own metrics.
+    pub telemetry: bool,
+    /// The hosts by which other collectors reach the members, each as `HOST` or `HOST:PORT`.
+    pub addresses: Vec<Arc<str>>,
     /// The release that an operator assigned last, even if it is in quarantine. With `None` the members are offered
     /// nothing, even if groups of lower priority match.
     pub assigned: Option<ReleaseRef>,

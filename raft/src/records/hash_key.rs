@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::ids::{BodyHash, ConfigHash};
+use crate::ids::{BodyHash, ConfigHash, InstanceUid};
 
 /// A random key of the cluster. Without it, a reader of a redacted text cannot test guesses of the hidden parts against
 /// the hash of the text. No response contains the key, and a restore keeps it.
@@ -21,6 +21,15 @@ impl HashKey {
     /// Returns the hash under which responses and history show an effective configuration.
     pub fn effective_hash(&self, body: BodyHash) -> BodyHash {
         BodyHash(self.keyed(body.0))
+    }
+
+    /// Returns the code that authenticates an agent's own telemetry while it is enrolled with the token `enrollment`.
+    ///
+    /// An agent can have the keyed hash of any text shown as that of its effective configuration, so the code has a key
+    /// of its own.
+    pub fn telemetry_code(&self, agent: InstanceUid, enrollment: &str) -> [u8; 32] {
+        let key = Self(Sha256::new().chain_update(self.0).chain_update("telemetry").finalize().into());
+        key.keyed(Sha256::new().chain_update(agent.as_bytes()).chain_update(enrollment).finalize().into())
     }
 
     /// Both inputs have a fixed length, so this needs none of HMAC's protection against length extension.

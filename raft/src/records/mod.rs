@@ -33,10 +33,11 @@ mod rollout;
 mod rollout_plan;
 mod silence;
 mod synopsis;
+mod telemetry;
 mod token;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, PackageAggregate,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, PackageAggregate,
     ReleaseReason, Released, Session, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
@@ -71,4 +72,5 @@ pub use rollout::{
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
+pub use telemetry::{LogStream, TelemetryOffer};
 pub use token::{Role, Token};

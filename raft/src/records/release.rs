@@ -13,7 +13,8 @@ use crate::ids::{ConfigHash, ReleaseId};
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A version with the values of its variables. Any node can render the files from it; they are not stored.
+/// A version with the values of its variables, and with or without telemetry. Any node can render the files from it;
+/// they are not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     /// The identity, with the name under which the release was last assigned.
@@ -35,6 +36,8 @@ pub struct ReleaseRef {
     pub template: ConfigHash,
     /// The hash of the files with their variables replaced, as offered to agents.
     pub hash: ConfigHash,
+    /// Whether agents are asked for their own metrics.
+    pub telemetry: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
 }
@@ -42,8 +45,9 @@ pub struct ReleaseRef {
 impl ReleaseId {
     /// Returns the identity of the release whose stored files `template` are rendered to the files `hash`. Both hashes
     /// are keyed, so the identity does not allow guessing a value.
-    pub fn of(template: ConfigHash, hash: ConfigHash) -> Self {
-        let digest = Sha256::new().chain_update(template.0).chain_update(hash.0).finalize();
+    pub fn of(template: ConfigHash, hash: ConfigHash, telemetry: bool) -> Self {
+        let digest =
+            Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(telemetry)]).finalize();
         Self(digest.first_chunk().copied().unwrap_or_default())
     }
 }
@@ -52,7 +56,13 @@ impl ReleaseRef {
     /// Returns the release of the same version whose rendered files have this hash.
     #[must_use]
     pub fn rendered_to(self, hash: ConfigHash) -> Self {
-        Self { id: ReleaseId::of(self.template, hash), hash, ..self }
+        Self { id: ReleaseId::of(self.template, hash, self.telemetry), hash, ..self }
+    }
+
+    /// Returns the release that has the same files, with or without telemetry.
+    #[must_use]
+    pub fn with_telemetry(self, telemetry: bool) -> Self {
+        Self { id: ReleaseId::of(self.template, self.hash, telemetry), telemetry, ..self }
     }
 }
 

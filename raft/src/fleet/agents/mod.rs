@@ -7,4 +7,5 @@ pub(crate) mod note_read;
 pub(crate) mod note_silence;
 pub(super) mod postings;
 pub(super) mod search;
+pub(crate) mod stream_logs;
 mod trials;

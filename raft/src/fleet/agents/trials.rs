@@ -13,7 +13,7 @@ use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::WAYS_BACK_MAX;
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, Trial};
+use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, ReleaseRef, Trial};
 use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
@@ -62,6 +62,13 @@ impl Fleet {
                 (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
             }
         }
+        let keeps_files = update.sent_hash.is_none() || update.sent_hash == before.running_hash();
+        if keeps_files
+            && before.course.telemetry != agent.course.telemetry
+            && let Some(trial) = &mut Arc::make_mut(&mut agent.course).trial
+        {
+            trial.bad_health.expects_restart = true;
+        }
         if let Some(trial) = self.judge(now, update, agent, was_unhealthy) {
             Arc::make_mut(&mut agent.course).trial = Some(trial);
         }
@@ -101,11 +108,15 @@ impl Fleet {
         // The offer was made before the agent answered it.
         let unanswered = AgentRecord { config: before.config.clone(), ..agent.clone() };
         let desired = self.desired(&unanswered);
-        if let Some(release) = desired.version.filter(|release| release.hash == hash) {
+        // An answer names only the files.
+        let is_meant = |release: &ReleaseRef| {
+            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { release.hash == hash }
+        };
+        if let Some(release) = desired.version.filter(is_meant) {
             return Some((release.id, desired.basis));
         }
         let latest = desired.group?.rollout.and_then(|id| self.rollout(id));
-        let latest = latest.filter(|latest| was_sent && latest.to.hash == hash)?;
+        let latest = latest.filter(|latest| was_sent && is_meant(&latest.to))?;
         Some((latest.to.id, Basis::Rollout(latest.id)))
     }
 
@@ -178,9 +189,9 @@ impl Fleet {
         if stored.was_confirmed && stored.failure.is_none() && !is_watched {
             return None;
         }
-        let hash = self.releases.get(&stored.release)?.reference.hash;
-        let mut trial = stored.clone();
-        let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(hash), agent.is_unhealthy());
+        let release = &self.releases.get(&stored.release)?.reference;
+        let (hash, mut trial) = (release.hash, stored.clone());
+        let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
         trial.was_confirmed |= is_confirmed;
         if is_confirmed && !is_unhealthy {
             trial.failure.take_if(|failure| failure.gate == Gate::Failed);
@@ -290,12 +301,13 @@ impl Fleet {
 
 fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy): (bool, bool), is_confirmed: bool) {
     if !is_unhealthy {
-        let passed_ms = it.since.take().map_or(0, |since| now.ms_since(since));
+        let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
+        it.expects_restart &= !was_unhealthy;
         it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
         it.precedes_offer = false;
         it.has_worked |= is_confirmed;
     } else if !was_unhealthy {
-        it.episodes = it.episodes.saturating_add(1);
+        it.episodes = it.episodes.saturating_add((!it.expects_restart).into());
         it.since = Some(now);
     }
 }

@@ -16,12 +16,14 @@ impl From<&Group> for Json {
         let [next, settled] = [group.next(), group.settled.as_ref()].map(Self::or_null);
         let assignment = group.assigned.as_ref().map(|_| Self::object([("next", next), ("settled", settled)]));
         Self::object([
+            ("addresses", Self::List(group.addresses.iter().map(Self::from).collect())),
             ("assignment", Self::or_null(assignment)),
             ("plan", Self::or_null(group.plan.as_deref())),
             ("pace", Self::from(pace_name(group.pace))),
             ("priority", Self::from(group.priority)),
             ("revision", Self::from(group.revision)),
             ("selector", Self::from(&group.selector.source)),
+            ("telemetry", Self::from(group.telemetry)),
         ])
     }
 }

@@ -7,8 +7,8 @@ use super::{Assign, Edit, PutGroup, Session};
 use crate::effect::Effect;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length, check_selector_size};
-use crate::fleet::limits::KEY_BYTES_MAX;
-use crate::fleet::{Fleet, check_variables_size};
+use crate::fleet::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX};
+use crate::fleet::{Fleet, check_variables_size, limit_reached};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{Admission, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
@@ -47,9 +47,12 @@ impl Fleet {
         group.pace = put.pace.unwrap_or(group.pace);
         group.plan = put.plan.clone().unwrap_or(group.plan);
         group.variables = put.variables.clone().unwrap_or(group.variables);
+        group.telemetry = put.telemetry.unwrap_or(group.telemetry);
+        group.addresses = put.addresses.clone().unwrap_or(group.addresses);
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
-        if put.assign != Assign::Keep {
-            let release = self.store_release(cx, &group, &put.assign)?;
+        let is_switched = group.assigned.as_ref().is_some_and(|assigned| assigned.telemetry != group.telemetry);
+        if put.assign != Assign::Keep || is_switched {
+            let release = self.store_release(cx, &group, &put.assign, group.telemetry)?;
             if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
@@ -73,16 +76,28 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
+        telemetry: bool,
     ) -> Result<Option<ReleaseRef>, Rejection> {
-        let Assign::Version { configuration, version, rendered } = assign else {
-            return Ok(None);
+        let (reference, variables) = match assign {
+            Assign::Nothing => return Ok(None),
+            // A switch of telemetry must not offer quarantined files again.
+            Assign::Keep => {
+                let kept = self.target_release(group).or(group.assigned.as_ref());
+                let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
+                    return Ok(None);
+                };
+                (kept.clone(), stored.variables.clone())
+            }
+            Assign::Version { configuration, version, rendered } => {
+                let found = self.find_version(configuration, *version)?;
+                match rendered {
+                    None => (found, Variables::new()),
+                    Some(it) if it.template == found.template => (found.rendered_to(it.hash), it.variables.clone()),
+                    Some(_) => return Err(Rejection::ChangeOutdated),
+                }
+            }
         };
-        let found = self.find_version(configuration, *version)?;
-        let (reference, variables) = match rendered {
-            None => (found, Variables::new()),
-            Some(it) if it.template == found.template => (found.rendered_to(it.hash), it.variables.clone()),
-            Some(_) => return Err(Rejection::ChangeOutdated),
-        };
+        let reference = reference.with_telemetry(telemetry);
         if group.assigned.as_ref() != Some(&reference) {
             self.put_release(cx, Release { reference: reference.clone(), variables })?;
         }
@@ -114,7 +129,8 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
         let mut group = self.group_at_revision(name, revision)?;
-        let named = to.map(|to| self.store_release(cx, &group, to)?.ok_or_else(nothing_to_revert)).transpose()?;
+        let named = to.map(|to| self.store_release(cx, &group, to, self.earlier_telemetry(&group, to)));
+        let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
         let leads_to =
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
@@ -144,6 +160,16 @@ impl Fleet {
         Ok(())
     }
 
+    /// Returns the telemetry with which a group ran the version `to` before its latest change, or else the current one.
+    fn earlier_telemetry(&self, group: &Group, to: &Assign) -> bool {
+        let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
+        let mut earlier = from.into_iter().chain(&group.previous);
+        let named = earlier.find(|it| {
+            matches!(to, Assign::Version { configuration, version, .. } if *configuration == it.configuration && *version == Some(it.version))
+        });
+        named.map_or(group.telemetry, |release| release.telemetry)
+    }
+
     /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,
     /// unless they were changed since. Otherwise the next edit would roll out the values that were just withdrawn.
     pub(super) fn withdraw(&self, group: &mut Group, target: Option<ReleaseRef>) {
@@ -160,6 +186,7 @@ impl Fleet {
         // After several steps back, the files of `apply` still declare the release that was withdrawn first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
+        group.telemetry = target.as_ref().map_or(group.telemetry, |target| target.telemetry);
         assign(group, target);
         group.previous = None;
     }
@@ -221,6 +248,8 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         pace: Pace::SlowStart,
         plan: None,
         variables: Variables::new(),
+        telemetry: renamed.is_some_and(|old| old.telemetry),
+        addresses: Vec::new(),
         assigned: renamed.and_then(|old| old.assigned.clone()),
         settled: renamed.and_then(|old| old.settled.clone()),
         previous: renamed.and_then(|old| old.previous.clone()),
@@ -250,6 +279,11 @@ fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
     check_length(&put.name, KEY_BYTES_MAX, "name")?;
     put.selector.as_ref().map_or(Ok(()), check_selector_size)?;
     put.variables.as_ref().map_or(Ok(()), check_variables_size)?;
+    let addresses = put.addresses.as_deref().unwrap_or_default();
+    if addresses.len() > ADDRESSES_MAX {
+        return Err(limit_reached("addresses of a group", ADDRESSES_MAX));
+    }
+    addresses.iter().try_for_each(|address| check_length(address, ADDRESS_BYTES_MAX, "address"))?;
     let standing = put.plan.as_ref().and_then(Option::as_deref);
     if standing.is_some_and(|plan| plan.start_at.is_some()) {
         let detail = "a standing plan has no start time".into();

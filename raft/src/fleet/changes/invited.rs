@@ -38,6 +38,8 @@ impl Fleet {
                     pace: None,
                     plan: None,
                     variables: None,
+                    telemetry: None,
+                    addresses: None,
                     ..
                 }) => {}
                 Edit::Steer { rollout, .. } => touched.push(*rollout),

@@ -90,6 +90,11 @@ pub struct PutGroup {
     pub plan: Option<Option<Arc<StagedPlan>>>,
     /// All variables. They reach agents only through `assign`.
     pub variables: Option<Variables>,
+    /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even
+    /// with [`Assign::Keep`].
+    pub telemetry: Option<bool>,
+    /// All addresses, at most [`crate::fleet::limits::ADDRESSES_MAX`].
+    pub addresses: Option<Vec<Arc<str>>>,
     /// The change to the assignment.
     pub assign: Assign,
     /// Set if the operator asks for a rollout. The edit is then rejected unless one starts.

@@ -30,7 +30,7 @@ declare::tables! {
     /// A part of a body.
     5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
     /// A group with its variables.
-    6 groups: Table<Group> as Group(name: Arc<str>), parts: 9, user_data: "groups";
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 11, user_data: "groups";
     /// A dispatch.
     7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9, user_data: "dispatches";
     /// The delivery of a dispatch to one agent.
@@ -81,6 +81,8 @@ declare::tables! {
     30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 3;
     /// A part of a change that has not taken effect.
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
+    /// The stream of an agent's own log. It may have ended.
+    32 log_streams: Table<LogStream> as LogStream(agent: InstanceUid), parts: 1, on_restore: clear;
 }
 
 /// Describes the rows of one table.

@@ -48,7 +48,7 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
     let way_back = match trial.zip(desired.version.as_ref()) {
         Some((trial, release)) if release.id == trial.release => "; the agent has no way back".to_owned(),
         Some((_, release)) => {
-            let progress = if record.runs(release.hash) { "has returned to" } else { "is sent back to" };
+            let progress = if record.runs(release) { "has returned to" } else { "is sent back to" };
             format!("; the agent {progress} {}@{}", release.configuration, release.version)
         }
         None => String::new(),

@@ -161,7 +161,8 @@ fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Opti
         Problem::at(Code::InvalidParameter, "/query/hash", detail)
     })?;
     let view = api.backend.view();
-    Ok(view.fleet.release(ReleaseId::of(version.hash, ConfigHash(hash))).map(|release| (**release).clone()))
+    let ids = [false, true].map(|telemetry| ReleaseId::of(version.hash, ConfigHash(hash), telemetry));
+    Ok(ids.into_iter().find_map(|id| view.fleet.release(id)).map(|release| (**release).clone()))
 }
 
 /// Looks up a version by its number or as `newest`. `pointer` is the location of `text` in the request.

@@ -34,7 +34,8 @@ pub(crate) fn variables() -> Variables {
 pub(crate) fn release(version: u32) -> ReleaseRef {
     let (template, hash) = (hash(1), hash(2));
     ReleaseRef {
-        id: ReleaseId::of(template, hash),
+        id: ReleaseId::of(template, hash, true),
+        telemetry: true,
         configuration: "conf".into(),
         version,
         template,
@@ -76,6 +77,7 @@ pub(super) fn course() -> Arc<Course> {
         offered_at: FleetTime::from_ms(4),
         was_confirmed: true,
         bad_health: BadHealth {
+            expects_restart: true,
             precedes_offer: false,
             has_worked: true,
             episodes: 5,
@@ -86,7 +88,14 @@ pub(super) fn course() -> Arc<Course> {
         failure: Some(Box::new(Failure { gate: Gate::Unhealthy, at: FleetTime::from_ms(9), message: "no".into() })),
     };
     let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));
-    Arc::new(Course { group, is_native: true, is_unverified: false, release, trial: Some(trial) })
+    Arc::new(Course {
+        group,
+        is_native: true,
+        is_unverified: false,
+        release,
+        trial: Some(trial),
+        telemetry: Some(crate::rows::telemetry_offer()),
+    })
 }
 
 fn stages() -> Vec<OpenedStage> {

@@ -9,7 +9,7 @@ use ampora_time::WallTime;
 use super::Owner;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
+use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_URL_BYTES_MAX};
 use crate::fleet::sizes::record_bytes;
 use crate::ids::InstanceUid;
 use crate::outcome::OpOutcome;
@@ -62,6 +62,9 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
     if let Some(hash) = update.sent_hash {
         agent.config.sent_hash = Some(hash);
         agent.config.pipelines = None;
+    }
+    if let Some(offer) = update.sent_telemetry.as_ref().filter(|offer| **offer != agent.course.telemetry) {
+        Arc::make_mut(&mut agent.course).telemetry.clone_from(offer);
     }
     let is_unhealthy = agent.is_unhealthy();
     if let Some(report) = &update.config {
@@ -156,5 +159,6 @@ pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
         [health.map(|health| &health.status), health.map(|health| &health.last_error), Some(&agent.config.error)];
     opaque_hashes.into_iter().flatten().all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
         && texts.into_iter().flatten().all(|text| text.len() <= DETAIL_BYTES_MAX)
+        && agent.course.telemetry.as_ref().is_none_or(|offer| offer.url.len() <= TELEMETRY_URL_BYTES_MAX)
         && record_bytes(agent) <= AgentRecord::BYTES_MAX
 }
