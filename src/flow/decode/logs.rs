@@ -1,0 +1,96 @@
+//! Turns a request with a collector's own log into lines.
+
+use ampora_time::WallTime;
+use bytes::Bytes;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    DecodeError,
+    otlp::{self, KeyValue, LogRecord},
+};
+
+/// The most lines that one request yields. This is the size of a collector's batch.
+pub const MAX_LINES: usize = 512;
+/// The longest text of a line, in bytes. A longer text is cut and ends with an ellipsis.
+pub const MAX_LINE_BYTES: usize = 2048;
+/// The attributes that hold the reason for a failure.
+const REASONS: [&[u8]; 2] = [b"exception.message", b"error"];
+
+/// The severity of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// Debug or trace.
+    Debug,
+    /// Information, or no severity.
+    Info,
+    /// A warning.
+    Warn,
+    /// An error, fatal or not.
+    Error,
+}
+
+impl Level {
+    /// Returns the name in lower case.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "debug",
+            Self::Info => "info",
+            Self::Warn => "warn",
+            Self::Error => "error",
+        }
+    }
+}
+
+/// One line of a collector's own log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogLine {
+    /// The time by the collector's clock.
+    pub at: WallTime,
+    /// The severity.
+    pub level: Level,
+    /// The message, followed by the reason for a failure. Its only control characters are tabs and line feeds. It is
+    /// not redacted.
+    pub text: String,
+}
+
+/// Decodes an `ExportLogsServiceRequest` into its first [`MAX_LINES`] lines.
+///
+/// # Errors
+/// Fails if the request is too large or malformed.
+pub fn decode_logs(body: Bytes) -> Result<Vec<LogLine>, DecodeError> {
+    let mut lines = Vec::new();
+    otlp::for_each(body, |record: LogRecord| {
+        if lines.len() < MAX_LINES {
+            lines.push(line(record)?);
+        }
+        Ok(())
+    })?;
+    Ok(lines)
+}
+
+fn line(record: LogRecord) -> Result<LogLine, DecodeError> {
+    let mut text = String::from_utf8_lossy(&record.body.unwrap_or_default().string_value).into_owned();
+    for attribute in record.attributes {
+        let KeyValue { key, value } = KeyValue::decode(attribute)?;
+        if let Some(reason) = value.filter(|value| REASONS.contains(&&*key) && !value.string_value.is_empty()) {
+            text.push_str(": ");
+            text.push_str(&String::from_utf8_lossy(&reason.string_value));
+        }
+    }
+    text.retain(|c| !c.is_control() || c == '\n' || c == '\t');
+    if text.len() > MAX_LINE_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_LINE_BYTES - '…'.len_utf8()));
+        text.push('…');
+    }
+    text.shrink_to_fit();
+    let level = match record.severity_number {
+        1..=8 => Level::Debug,
+        13..=16 => Level::Warn,
+        17.. => Level::Error,
+        _ => Level::Info,
+    };
+    let nanos = if record.time_unix_nano == 0 { record.observed_time_unix_nano } else { record.time_unix_nano };
+    Ok(LogLine { at: WallTime::from_ms(nanos / 1_000_000), level, text })
+}

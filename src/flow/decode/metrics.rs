@@ -1,0 +1,216 @@
+//! Reduces a request with a collector's own metrics to a sample.
+
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use bytes::Bytes;
+use prost::Message;
+
+use super::{
+    DecodeError,
+    otlp::{self, AGGREGATION_TEMPORALITY_DELTA, KeyValue, Metric, NumberDataPoint, Points},
+};
+use crate::{
+    packed::whole,
+    sample::{Kind, MAX_COMPONENTS, MAX_COUNT, MAX_NAME_BYTES, Reading, Sample},
+    signal::Signal,
+};
+
+/// Decodes an `ExportMetricsServiceRequest`. Returns `None` if it has no metric that Ampora knows.
+///
+/// Unknown metrics, sums that are not cumulative, and values that are negative, absurd or not a number are ignored.
+/// Beyond [`MAX_COMPONENTS`], processors give way to receivers and exporters, and further components are ignored.
+///
+/// # Errors
+/// Fails if the request is too large or malformed.
+pub fn decode_metrics(body: Bytes) -> Result<Option<Sample>, DecodeError> {
+    let mut builder = Builder::default();
+    otlp::for_each(body, |metric: Metric| {
+        let (Some(meaning), Some(points)) = (meaning(&metric.name), metric.sum.or(metric.gauge)) else {
+            return Ok(());
+        };
+        let points = Points::decode(points)?;
+        if points.aggregation_temporality != AGGREGATION_TEMPORALITY_DELTA {
+            for point in points.data_points {
+                builder.add(meaning, NumberDataPoint::decode(point)?)?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(builder.finish())
+}
+
+#[derive(Clone, Copy)]
+enum Meaning {
+    Uptime,
+    Memory,
+    Cpu,
+    /// Without a signal in the metric's name, an attribute names it.
+    Component(Kind, Field, Option<Signal>),
+}
+
+#[derive(Clone, Copy)]
+enum Field {
+    Passed,
+    Dropped,
+    Incoming,
+    /// A processor has refused these items. The receiver counts them too, and they are not filtered.
+    Refused,
+    QueueSize,
+    QueueCapacity,
+}
+
+fn meaning(name: &[u8]) -> Option<Meaning> {
+    let name = str::from_utf8(name).ok()?.strip_prefix("otelcol_")?;
+    let suffixes = [("_spans", Signal::Traces), ("_metric_points", Signal::Metrics), ("_log_records", Signal::Logs)];
+    let with_signal = suffixes.iter().find_map(|(suffix, signal)| Some((name.strip_suffix(suffix)?, Some(*signal))));
+    let (stem, signal) = with_signal.unwrap_or((name, None));
+    let (kind, field) = match stem {
+        "process_uptime" => return Some(Meaning::Uptime),
+        "process_memory_rss" => return Some(Meaning::Memory),
+        "process_cpu_seconds" => return Some(Meaning::Cpu),
+        "receiver_accepted" => (Kind::Receiver, Field::Passed),
+        "receiver_refused" | "receiver_failed" => (Kind::Receiver, Field::Dropped),
+        "processor_incoming_items" => (Kind::Processor, Field::Incoming),
+        "processor_outgoing_items" => (Kind::Processor, Field::Passed),
+        "processor_refused" | "processor_memory_limiter_refused" => (Kind::Processor, Field::Refused),
+        "exporter_sent" => (Kind::Exporter, Field::Passed),
+        "exporter_send_failed" | "exporter_enqueue_failed" => (Kind::Exporter, Field::Dropped),
+        "exporter_queue_size" => (Kind::Exporter, Field::QueueSize),
+        "exporter_queue_capacity" => (Kind::Exporter, Field::QueueCapacity),
+        _ => return None,
+    };
+    Some(Meaning::Component(kind, field, signal))
+}
+
+#[derive(Default)]
+struct Builder {
+    sample: Sample,
+    /// The earliest start of any series. Series of one process start a few milliseconds apart.
+    start: Option<WallTime>,
+    components: Vec<Partial>,
+}
+
+struct Partial {
+    reading: Reading,
+    incoming: u64,
+    refused: u64,
+}
+
+impl Builder {
+    fn add(&mut self, meaning: Meaning, point: NumberDataPoint) -> Result<(), DecodeError> {
+        let value = point.as_int.map(|value| value as f64).or(point.as_double);
+        let Some(value) = value.filter(|value| (0.0..MAX_COUNT as f64).contains(value)) else {
+            return Ok(());
+        };
+        let [start, at] =
+            [point.start_time_unix_nano, point.time_unix_nano].map(|ns| WallTime::from_ms(ns / 1_000_000));
+        if start != WallTime::ZERO {
+            self.start = Some(self.start.map_or(start, |earliest| earliest.min(start)));
+        }
+        self.sample.at = self.sample.at.max(at);
+        match meaning {
+            Meaning::Uptime => {}
+            Meaning::Memory => self.sample.memory_bytes = Some(whole(value)),
+            Meaning::Cpu => self.sample.cpu_ms = Some(whole(value * 1000.0)),
+            Meaning::Component(kind, field, signal) => {
+                let attributes = Attributes::decode(kind, point.attributes)?;
+                if let (Some(signal), Some(id)) = (signal.or(attributes.signal), name(&attributes.id))
+                    && let Some(component) = self.component(kind, signal, id)
+                {
+                    component.add(field, whole(value), &attributes);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn component(&mut self, kind: Kind, signal: Signal, id: &str) -> Option<&mut Partial> {
+        let is_it =
+            |Partial { reading, .. }: &Partial| (reading.kind, reading.signal, &*reading.id) == (kind, signal, id);
+        if let Some(index) = self.components.iter().position(is_it) {
+            return self.components.get_mut(index);
+        }
+        if self.components.len() == MAX_COMPONENTS {
+            let gives_way = |other: &Partial| kind != Kind::Processor && other.reading.kind == Kind::Processor;
+            self.components.remove(self.components.iter().rposition(gives_way)?);
+        }
+        self.components.push(Partial { reading: Reading::new(kind, signal, id), incoming: 0, refused: 0 });
+        self.components.last_mut()
+    }
+
+    fn finish(self) -> Option<Sample> {
+        let readings = self.components.into_iter().map(|Partial { mut reading, incoming, refused }| {
+            if reading.kind == Kind::Processor {
+                reading.dropped = incoming.saturating_sub(reading.passed + refused);
+            }
+            reading
+        });
+        Some(Sample { start: self.start?, readings: readings.collect(), ..self.sample })
+    }
+}
+
+impl Partial {
+    /// Adds one series. A component has several if it has several transports or addresses.
+    fn add(&mut self, field: Field, value: u64, attributes: &Attributes) {
+        let count = |sum: &mut u64| *sum = (*sum + value).min(MAX_COUNT);
+        let gauge = |sum: &mut u32| *sum = sum.saturating_add(u32::try_from(value).unwrap_or(u32::MAX));
+        match field {
+            Field::Passed => count(&mut self.reading.passed),
+            Field::Dropped => count(&mut self.reading.dropped),
+            Field::Incoming => count(&mut self.incoming),
+            Field::Refused => count(&mut self.refused),
+            Field::QueueSize => gauge(&mut self.reading.queue_size),
+            Field::QueueCapacity => gauge(&mut self.reading.queue_capacity),
+        }
+        if self.reading.kind == Kind::Exporter && self.reading.destination.is_none() {
+            self.reading.destination = attributes.destination();
+        }
+    }
+}
+
+#[derive(Default)]
+struct Attributes {
+    id: Bytes,
+    signal: Option<Signal>,
+    host: Bytes,
+    port: Option<u16>,
+}
+
+impl Attributes {
+    fn decode(kind: Kind, encoded: Vec<Bytes>) -> Result<Self, DecodeError> {
+        let mut attributes = Self::default();
+        for attribute in encoded {
+            let KeyValue { key, value } = KeyValue::decode(attribute)?;
+            let value = value.unwrap_or_default();
+            match (&*key, kind) {
+                (b"receiver", Kind::Receiver) | (b"processor", Kind::Processor) | (b"exporter", Kind::Exporter) => {
+                    attributes.id = value.string_value;
+                }
+                (b"otel.signal" | b"data_type", _) => {
+                    attributes.signal = name(&value.string_value).and_then(Signal::named);
+                }
+                (b"server.address", _) => attributes.host = value.string_value,
+                (b"server.port", _) => attributes.port = value.int_value.and_then(|port| port.try_into().ok()),
+                _ => {}
+            }
+        }
+        Ok(attributes)
+    }
+
+    fn destination(&self) -> Option<Arc<str>> {
+        let is_host = |host: &&str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte));
+        let host = name(&self.host).filter(is_host)?.to_ascii_lowercase();
+        Some(Arc::from(match self.port {
+            Some(port) if host.contains(':') => format!("[{host}]:{port}"),
+            Some(port) => format!("{host}:{port}"),
+            None => host,
+        }))
+    }
+}
+
+/// Returns the text if it can be shown as a name.
+fn name(bytes: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(bytes).ok().filter(|text| (1..=MAX_NAME_BYTES).contains(&text.len()))?;
+    (!text.contains(|c: char| c.is_control() || c.is_whitespace())).then_some(text)
+}

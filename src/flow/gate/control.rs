@@ -1,0 +1,100 @@
+//! The agents on the old release, which show whether a loss is the new release's fault.
+
+use super::{
+    evidence::{Evidence, is_steady},
+    finding::Case,
+};
+use crate::{
+    loss::{Cause, Loss},
+    sample::Kind,
+    signal::Signal,
+};
+
+/// The state of the old release at the place where the new one loses data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    /// This many agents show that the old release works.
+    Works(usize),
+    Suffers,
+    /// Its agents have had no traffic there, or their exports are still to come.
+    Unknown,
+    /// No agent runs it, or none reports its metrics.
+    Absent,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Control<'a>(pub(super) &'a [Evidence]);
+
+impl<'a> Control<'a> {
+    pub(super) fn reporting(self) -> impl Iterator<Item = &'a Evidence> {
+        self.0.iter().filter(|evidence| evidence.is_fresh())
+    }
+
+    /// Returns the lower median of the agents' shares of exported items. One agent alone cannot raise it.
+    pub(super) fn usual_share(self, signal: Signal) -> Option<f64> {
+        let mut shares: Vec<f64> = self.reporting().filter_map(|agent| agent.past.as_ref()?.share(signal)).collect();
+        shares.sort_by(f64::total_cmp);
+        (shares.len() > 1).then(|| shares[(shares.len() - 1) / 2])
+    }
+
+    /// Returns whether half of the agents that reported before the offer are late too, by half an interval or more.
+    pub(super) fn stopped_reporting(self) -> bool {
+        let reported = || self.0.iter().filter(|agent| agent.past.is_some());
+        let late = reported().filter(|agent| agent.age_ms.is_none_or(|ms| ms / 3 > agent.interval_ms / 2)).count();
+        late > 0 && late * 2 >= reported().count()
+    }
+
+    pub(super) fn compare(self, loss: &Loss) -> Comparison {
+        if !self.0.iter().any(|agent| agent.is_fresh() || agent.is_awaited() || agent.past.is_some()) {
+            Comparison::Absent
+        } else if loss.cause == Cause::Silent {
+            self.compare_reception(loss)
+        } else {
+            self.compare_delivery(loss)
+        }
+    }
+
+    fn compare_delivery(self, loss: &Loss) -> Comparison {
+        let signal = loss.signal;
+        let (mut active, mut suffering, mut delivering) = (0, 0, [0; 2]);
+        for evidence in self.reporting() {
+            let process = &evidence.process;
+            let intervals = process.intervals();
+            let case = Case { evidence, signal, intervals, usual_share: None, kept: 1.0, touched: false };
+            let suffers = case.suffers();
+            active += usize::from(suffers || (0..intervals).any(|interval| case.had_traffic(interval)));
+            suffering += usize::from(suffers);
+            // If the old release has the same exporter, only that exporter speaks for its backend.
+            let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
+            let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
+            for (interval, agents) in delivering.iter_mut().enumerate().take(intervals) {
+                let sent =
+                    same.map_or(process.counts(signal, interval).sent, |same| same.steps[interval].passed.into());
+                *agents += usize::from(sent > 0 && !suffers);
+            }
+        }
+        // Agents export at different moments. Two intervals are sure to overlap the time of the loss.
+        match delivering {
+            _ if suffering * 10 > active => Comparison::Suffers,
+            [0, _] | [_, 0] => Comparison::Unknown,
+            [latest, _] => Comparison::Works(latest),
+        }
+    }
+
+    fn compare_reception(self, loss: &Loss) -> Comparison {
+        let receivers = self.reporting().filter_map(|agent| {
+            let receiver = agent.process.find(Kind::Receiver, loss.signal, loss.component.as_ref()?)?;
+            (agent.process.intervals() > 1 && receiver.activity != 0).then_some((receiver, agent.process.seen))
+        });
+        let (mut all, mut steady) = (0, 0);
+        for (receiver, seen) in receivers {
+            all += 1;
+            steady += usize::from(receiver.activity & 1 == 1 && is_steady(receiver, seen));
+        }
+        match all {
+            0 => Comparison::Unknown,
+            _ if steady * 10 >= all * 9 => Comparison::Works(steady),
+            _ => Comparison::Suffers,
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The facts about one agent that its owner gives to the data gate.
+
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    loss::SUFFERING_PERCENT,
+    process::{Component, Process},
+    sample::Kind,
+    signal::{PerSignal, Signal},
+};
+
+/// The time between exports, unless the operator has changed it.
+pub(crate) const DEFAULT_INTERVAL_MS: u64 = 60_000;
+/// Fewer items in an interval are no evidence.
+pub(super) const MIN_ITEMS: u64 = 10;
+/// An agent was idle if it counted nothing in these intervals, the last eight.
+const RECENT: u32 = 0xff;
+
+/// Returns the time without an export after which an agent has stopped reporting.
+pub(crate) const fn overdue_ms(interval_ms: u64) -> u64 {
+    interval_ms.saturating_mul(3).saturating_add(10_000)
+}
+
+/// The last exports of an agent's current process, and its past before an offer.
+///
+/// It holds ages and no instants, so the clocks of the owner and of the node that judges need not agree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evidence {
+    pub(crate) process: Process,
+    /// Whether the process began after the offer.
+    pub(crate) restarted: bool,
+    /// The age of the process at its last export.
+    pub(crate) uptime_ms: u64,
+    /// The time since the last export, if there was one.
+    pub(crate) age_ms: Option<u64>,
+    pub(crate) interval_ms: u64,
+    pub(crate) memory_bytes: Option<u64>,
+    /// `None` if the owner saw no export shortly before the offer.
+    pub(crate) past: Option<Past>,
+    /// The time for which the owner has had the agent, if it took over after the offer and so cannot know the past.
+    pub(crate) taken_over_ms: Option<u64>,
+}
+
+impl Evidence {
+    /// Returns the evidence of an agent from which its owner has had no export since `owned_since`.
+    ///
+    /// If the owner does not answer, pass `now` as `owned_since`: the gate then waits for that agent.
+    pub fn none(owned_since: WallTime, offered: WallTime, now: WallTime) -> Self {
+        Self {
+            process: Process::default(),
+            restarted: false,
+            uptime_ms: 0,
+            age_ms: None,
+            interval_ms: DEFAULT_INTERVAL_MS,
+            memory_bytes: None,
+            past: None,
+            taken_over_ms: (owned_since > offered).then(|| now.ms_since(owned_since)),
+        }
+    }
+
+    pub(super) fn is_fresh(&self) -> bool {
+        self.age_ms.is_some_and(|age_ms| age_ms < overdue_ms(self.interval_ms))
+    }
+
+    /// Returns whether a new owner may still be waiting for the agent's next export.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.age_ms.is_none() && self.taken_over_ms.is_some_and(|ms| ms < overdue_ms(self.interval_ms))
+    }
+}
+
+/// The summary of a process that ran before the offer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Past {
+    pub(crate) components: Box<[PastComponent]>,
+    /// Whether the signal was being lost at the end.
+    pub(super) suffered: PerSignal<bool>,
+}
+
+/// A receiver or an exporter in the past.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PastComponent {
+    pub(super) kind: Kind,
+    pub(super) signal: Signal,
+    pub(super) id: Arc<str>,
+    /// The items that a receiver accepted, or an exporter sent or failed to send.
+    pub(super) items: u64,
+    /// Whether it counted items recently, or may have.
+    pub(super) active: bool,
+    pub(super) steady: bool,
+}
+
+impl Past {
+    pub(crate) fn of(process: &Process) -> Self {
+        let components = process.components.iter().filter(|component| component.kind != Kind::Processor);
+        let components = components.map(|component| PastComponent {
+            kind: component.kind,
+            signal: component.signal,
+            id: Arc::clone(&component.id),
+            items: component.passed + if component.kind == Kind::Exporter { component.dropped } else { 0 },
+            active: component.activity & RECENT != 0 || (process.seen == 0 && component.passed > 0),
+            steady: is_steady(component, process.seen),
+        });
+        let suffered = PerSignal::from_fn(|signal| {
+            (0..process.intervals()).any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
+        });
+        Self { components: components.collect(), suffered }
+    }
+
+    pub(super) fn of_kind(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &PastComponent> {
+        self.components.iter().filter(move |component| component.kind == kind && component.signal == signal)
+    }
+
+    pub(super) fn items(&self, kind: Kind, signal: Signal) -> u64 {
+        self.of_kind(kind, signal).map(|component| component.items).sum()
+    }
+
+    /// Returns the items that exporters got for each accepted one. Sampling lowers this share, and copies raise it.
+    pub(super) fn share(&self, signal: Signal) -> Option<f64> {
+        let accepted = self.items(Kind::Receiver, signal);
+        (accepted >= MIN_ITEMS).then(|| self.items(Kind::Exporter, signal) as f64 / accepted as f64)
+    }
+
+    pub(super) fn was_active(&self, signal: Signal) -> bool {
+        self.components.iter().any(|component| component.signal == signal && component.active)
+    }
+}
+
+/// Returns whether a component has counted items in every interval since its traffic began, as far as 32 intervals
+/// back. The latest interval may be empty, because a shutdown can cut it short.
+pub(super) fn is_steady(component: &Component, seen: u32) -> bool {
+    let skipped = u32::from(component.activity & 1 == 0);
+    let activity = component.activity >> skipped;
+    let run = activity.trailing_ones();
+    // A short run after a long silence is a burst.
+    run == activity.count_ones() && (run >= 5 || (run >= 2 && run + skipped + 1 >= seen))
+}

@@ -1,0 +1,97 @@
+//! The result of the data gate. It has no floating-point numbers, so that it can enter the log.
+
+use serde::{Deserialize, Serialize};
+
+use super::evidence::Evidence;
+use crate::{
+    hour::MINUTE_MS,
+    loss::Loss,
+    packed::whole,
+    report::{State, Window},
+    signal::{Counts, PerSignal, Signal},
+};
+
+/// The verdict on a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// More exports are needed.
+    Pending,
+    /// The new release seems to lose data, but that is not confirmed, or the old one gives no comparison.
+    Suspect,
+    /// The new release delivers, even if the old one does not.
+    Ok,
+    /// The new release loses data, and the old one does not.
+    Losing,
+    /// Both releases suffer, so neither is blamed.
+    Backend,
+    /// The agents on the new release have too little traffic for a verdict.
+    TooLittleTraffic,
+    /// The agents on the new release do not report their metrics, and are not expected to.
+    NoTelemetry,
+}
+
+/// A verdict with its reasons.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Judgment {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// Whether the evidence for [`Verdict::Losing`] justifies a rollback. Otherwise the rollout may only pause.
+    pub may_roll_back: bool,
+    /// One or two sentences for the operator, which name the signal and the place of a loss.
+    pub text: String,
+    /// The loss that the text describes.
+    pub loss: Option<Loss>,
+    /// The figures of the agents that have exported under the new release.
+    pub new: Figures,
+    /// The figures of the agents on the old release.
+    pub old: Figures,
+}
+
+/// The figures of the agents on one release, between their last two exports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Figures {
+    /// The agents that the gate was given.
+    pub agents: u32,
+    /// The agents among them that have current rates.
+    pub reporting: u32,
+    /// The agents among those that lose data.
+    pub losing: u32,
+    /// The median of their resident memory; 0 if unknown.
+    pub memory_bytes: u64,
+    /// The figures of each signal.
+    pub signals: PerSignal<SignalFigures>,
+}
+
+/// The figures of one signal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignalFigures {
+    /// Items per minute, summed over the agents.
+    pub per_minute: Counts,
+    /// The percentage of the fullest queue that is in use.
+    pub queue_percent: u64,
+}
+
+impl Figures {
+    /// Sums up `reporting`, each with a flag that is set if the gate has found a loss that the counters do not show.
+    pub(super) fn of<'a>(agents: usize, reporting: impl Iterator<Item = (&'a Evidence, bool)>) -> Self {
+        let mut figures = Self { agents: u32::try_from(agents).unwrap_or(u32::MAX), ..Self::default() };
+        let mut memory = Vec::new();
+        for (evidence, loses) in reporting {
+            let Some(window) = Window::current(&evidence.process) else {
+                continue;
+            };
+            figures.reporting += 1;
+            figures.losing += u32::from(loses || window.state() == State::Losing);
+            memory.extend(evidence.memory_bytes);
+            for signal in Signal::ALL {
+                let sum = &mut figures.signals[signal];
+                sum.per_minute += window.counts(signal).map(|items| items * MINUTE_MS / window.elapsed_ms().max(1));
+                sum.queue_percent = sum.queue_percent.max(whole(evidence.process.queue_share(signal) * 100.0));
+            }
+        }
+        memory.sort_unstable();
+        figures.memory_bytes = memory.get(memory.len() / 2).copied().unwrap_or(0);
+        figures
+    }
+}

@@ -1,0 +1,300 @@
+//! The data gate, which compares the agents on a new release with their own past and with the agents on the old one.
+//!
+//! Each agent has one vote, whatever its traffic, so that false figures from one agent cannot outweigh the others.
+
+mod control;
+mod evidence;
+mod finding;
+mod judgment;
+
+use std::collections::BTreeMap;
+
+pub(crate) use self::evidence::{DEFAULT_INTERVAL_MS, Past, overdue_ms};
+use self::{
+    control::{Comparison, Control},
+    finding::{Case, Finding},
+};
+pub use self::{
+    evidence::Evidence,
+    judgment::{Figures, Judgment, SignalFigures, Verdict},
+};
+use crate::{
+    loss::{Cause, Loss},
+    process::INTERVALS,
+    signal::{PerSignal, Signal},
+};
+
+/// A connected agent that was offered the new release and has not failed to apply it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Canary {
+    /// The agent's evidence, taken with the instant of its offer.
+    pub evidence: Evidence,
+    /// The time since the agent confirmed the release; `None` if it has not yet.
+    pub confirmed_ms_ago: Option<u64>,
+}
+
+/// The properties of a change that alter what the gate expects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Change {
+    /// The percentage of each signal that the change drops on purpose, up to 100.
+    pub expected_drop: PerSignal<u8>,
+    /// Whether the change touches each signal's receivers or pipelines.
+    pub touches: PerSignal<bool>,
+    /// Whether the change switches telemetry off.
+    pub telemetry_off: bool,
+}
+
+/// Judges a release by the agents that run it and those that still run the old one. Both may be samples.
+pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
+    let control = Control(old);
+    let usual_shares = PerSignal::from_fn(|signal| control.usual_share(signal));
+    let votes: Vec<Vote> = new.iter().map(|canary| Vote::of(canary, change, &usual_shares)).collect();
+    let gate = Gate { new, votes: &votes, control };
+    let ruling = if change.telemetry_off {
+        Ruling::plain(Verdict::NoTelemetry, "The change switches telemetry off, so its data cannot be judged.".into())
+    } else {
+        let objections = Signal::ALL.into_iter().filter_map(|signal| gate.on_loss(signal)).chain(gate.on_reporting());
+        objections.min_by_key(Ruling::rank).unwrap_or_else(|| gate.without_objection())
+    };
+    let judged = new.iter().zip(&votes).filter(|(_, vote)| matches!(vote, Vote::Judged(_)));
+    let Ruling { verdict, may_roll_back, text, loss } = ruling;
+    Judgment {
+        verdict,
+        may_roll_back,
+        text,
+        loss,
+        new: Figures::of(new.len(), judged.map(|(canary, vote)| (&canary.evidence, vote.loses()))),
+        old: Figures::of(old.len(), control.reporting().map(|evidence| (evidence, false))),
+    }
+}
+
+/// The contribution of one agent on the new release.
+enum Vote {
+    Judged(Box<PerSignal<Finding>>),
+    /// Its first export under the release is still to come.
+    Awaited,
+    /// It was idle before, so the gate does not wait for its first export.
+    Idle,
+    /// It reported before the offer or after it, and no longer does.
+    Stopped,
+    /// It did not report before, and has not since.
+    Mute,
+}
+
+impl Vote {
+    fn of(canary: &Canary, change: &Change, usual_shares: &PerSignal<Option<f64>>) -> Self {
+        let Canary { evidence, confirmed_ms_ago } = canary;
+        let intervals = canary.intervals();
+        if intervals > 0 && evidence.is_fresh() {
+            return Self::Judged(Box::new(PerSignal::from_fn(|signal| {
+                let kept = f64::from(100u8.saturating_sub(change.expected_drop[signal])) / 100.0;
+                let (usual_share, touched) = (usual_shares[signal], change.touches[signal]);
+                Case { evidence, signal, intervals, usual_share, kept, touched }.finding()
+            })));
+        }
+        let is_overdue =
+            !evidence.is_fresh() && confirmed_ms_ago.is_some_and(|ms| ms >= overdue_ms(evidence.interval_ms));
+        match &evidence.past {
+            _ if is_overdue && (evidence.past.is_some() || evidence.restarted) => Self::Stopped,
+            Some(past) if !Signal::ALL.into_iter().any(|signal| past.was_active(signal)) => Self::Idle,
+            None if !evidence.is_fresh() && !evidence.is_awaited() => Self::Mute,
+            _ => Self::Awaited,
+        }
+    }
+
+    fn findings(&self) -> impl Iterator<Item = (Signal, &Finding)> {
+        let findings = if let Self::Judged(findings) = self { Some(findings) } else { None };
+        findings.into_iter().flat_map(|findings| findings.iter())
+    }
+
+    fn loses(&self) -> bool {
+        self.findings().any(|(_, finding)| matches!(finding, Finding::Loses(_)))
+    }
+
+    fn is_waiting(&self) -> bool {
+        matches!(self, Self::Awaited) || self.findings().any(|(_, finding)| *finding == Finding::Waiting)
+    }
+}
+
+impl Canary {
+    /// Returns the number of latest intervals in which the agent ran the new release.
+    fn intervals(&self) -> usize {
+        let Evidence { process, restarted, age_ms, .. } = &self.evidence;
+        let (Some(confirmed_ms_ago), Some(mut age_ms)) = (self.confirmed_ms_ago, *age_ms) else {
+            return 0;
+        };
+        if *restarted {
+            return process.intervals();
+        }
+        // The old version's last export follows the offer. A process that goes on exporting needed no restart.
+        let began_after_confirmation = |length_ms: &&u64| {
+            age_ms = age_ms.saturating_add(**length_ms);
+            age_ms < confirmed_ms_ago
+        };
+        process.lengths_ms[..process.intervals()].iter().take_while(began_after_confirmation).count()
+    }
+}
+
+struct Ruling {
+    verdict: Verdict,
+    may_roll_back: bool,
+    text: String,
+    loss: Option<Loss>,
+}
+
+impl Ruling {
+    fn plain(verdict: Verdict, text: String) -> Self {
+        Self { verdict, may_roll_back: false, text, loss: None }
+    }
+
+    /// Orders objections, the gravest first.
+    fn rank(&self) -> (bool, bool, bool) {
+        (!self.may_roll_back, self.verdict != Verdict::Losing, self.verdict != Verdict::Backend)
+    }
+}
+
+struct Gate<'a> {
+    new: &'a [Canary],
+    votes: &'a [Vote],
+    control: Control<'a>,
+}
+
+impl Gate<'_> {
+    fn count(&self, counts: impl Fn(&Vote) -> bool) -> usize {
+        self.votes.iter().filter(|vote| counts(vote)).count()
+    }
+
+    fn findings(&self, signal: Signal) -> impl Iterator<Item = &Finding> {
+        self.votes.iter().flat_map(Vote::findings).filter(move |(of, _)| *of == signal).map(|(_, finding)| finding)
+    }
+
+    /// Objects if half of the agents that give evidence on a signal seem to lose it.
+    fn on_loss(&self, signal: Signal) -> Option<Ruling> {
+        let (mut confirmed, mut suspected, mut delivering, mut waiting) = (Vec::new(), Vec::new(), 0, 0);
+        for finding in self.findings(signal) {
+            match finding {
+                Finding::Loses(loss) => confirmed.push(loss),
+                Finding::Suspect(loss) => suspected.push(loss),
+                Finding::Delivers => delivering += 1,
+                Finding::Waiting => waiting += 1,
+                Finding::Quiet => {}
+            }
+        }
+        let (affected, active) = (confirmed.len() + suspected.len(), confirmed.len() + suspected.len() + delivering);
+        let loss = commonest(&confirmed).or_else(|| commonest(&suspected)).filter(|_| affected >= delivering)?;
+        let comparison = match self.control.compare(loss) {
+            Comparison::Absent if self.suffered_before(signal) => Comparison::Suffers,
+            // Senders that have stopped for all agents are no fault of a backend.
+            Comparison::Suffers if loss.cause == Cause::Silent => return None,
+            comparison @ (Comparison::Works(_) | Comparison::Suffers | Comparison::Unknown | Comparison::Absent) => {
+                comparison
+            }
+        };
+        // A single agent's word stops a rollout only when no other agent is about to give evidence.
+        let undecided = suspected.len() + waiting + self.count(|vote| matches!(vote, Vote::Awaited));
+        let is_confirmed = confirmed.len() * 2 >= active && (confirmed.len() > 1 || undecided == 0);
+        let place = format!("on {affected} of {}, {loss}", agents(active));
+        let (verdict, text) = match comparison {
+            Comparison::Suffers => {
+                (Verdict::Backend, format!("Both versions lose {signal}, so neither is blamed: {place}."))
+            }
+            _ if !is_confirmed => {
+                (Verdict::Suspect, format!("The new version may lose {signal}: {place}. More exports are needed."))
+            }
+            Comparison::Unknown => (
+                Verdict::Suspect,
+                format!("The new version may lose {signal}: {place}. The old version has no traffic to compare with."),
+            ),
+            Comparison::Absent => (
+                Verdict::Losing,
+                format!("The new version loses {signal}: {place}. No agent on the old version gives a comparison."),
+            ),
+            Comparison::Works(old) => (
+                Verdict::Losing,
+                format!("The new version loses {signal}: {place}. The old version works on {}.", agents(old)),
+            ),
+        };
+        let witnesses = confirmed.iter().filter(|loss| loss.cause != Cause::Silent).count();
+        let is_compared = matches!(comparison, Comparison::Works(_)) && loss.cause != Cause::Silent;
+        let may_roll_back = verdict == Verdict::Losing && is_compared && witnesses > 1;
+        Some(Ruling { verdict, may_roll_back, text, loss: Some(loss.clone()) })
+    }
+
+    /// Returns whether most agents that lose a signal already lost it before the offer.
+    fn suffered_before(&self, signal: Signal) -> bool {
+        let affected = self.new.iter().zip(self.votes).filter(|(_, vote)| {
+            vote.findings().any(|(of, found)| of == signal && matches!(found, Finding::Loses(_) | Finding::Suspect(_)))
+        });
+        let (mut all, mut before) = (0, 0);
+        for (canary, _) in affected {
+            all += 1;
+            before += usize::from(canary.evidence.past.as_ref().is_some_and(|past| past.suffered[signal]));
+        }
+        before * 2 > all
+    }
+
+    /// Objects if half of the agents that reported their metrics have stopped.
+    fn on_reporting(&self) -> Option<Ruling> {
+        let stopped = self.count(|vote| matches!(vote, Vote::Stopped));
+        let expected = self.count(|vote| !matches!(vote, Vote::Mute));
+        if stopped == 0 || stopped * 2 < expected {
+            return None;
+        }
+        let text = format!("Own metrics have stopped on {stopped} of {} with the new version", agents(expected));
+        Some(if self.control.stopped_reporting() {
+            Ruling::plain(Verdict::Suspect, format!("{text}, and on the old version too."))
+        } else {
+            let hint = "Its `service.telemetry.metrics` may have `readers` or `level: none`.";
+            Ruling::plain(Verdict::Losing, format!("{text}, so a loss would not be seen. {hint}"))
+        })
+    }
+
+    fn without_objection(&self) -> Ruling {
+        let delivers = |vote: &Vote| vote.findings().any(|(_, finding)| *finding == Finding::Delivers);
+        let delivering = self.count(|vote| delivers(vote) && !vote.is_waiting());
+        let waiting = self.count(Vote::is_waiting) + self.unproven();
+        if delivering > waiting {
+            let is_delivered = |signal: &Signal| self.findings(*signal).any(|finding| *finding == Finding::Delivers);
+            let signals: Vec<&str> = Signal::ALL.into_iter().filter(is_delivered).map(Signal::name).collect();
+            let signals = match signals.as_slice() {
+                [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+                _ => signals.concat(),
+            };
+            let exception = match self.count(Vote::loses) {
+                0 => String::new(),
+                losing => format!(" Data is lost on {}, too few to blame the version.", agents(losing)),
+            };
+            let text = format!("The new version delivers {signals} as expected on {}.{exception}", agents(delivering));
+            Ruling::plain(Verdict::Ok, text)
+        } else if waiting > 0 || self.votes.is_empty() {
+            Ruling::plain(Verdict::Pending, "The gate waits for the own metrics of the new version.".into())
+        } else if self.count(|vote| matches!(vote, Vote::Judged(_) | Vote::Idle)) > 0 {
+            Ruling::plain(Verdict::TooLittleTraffic, "The new version has too little traffic to be judged.".into())
+        } else {
+            Ruling::plain(Verdict::NoTelemetry, "No agent on the new version reports its own metrics.".into())
+        }
+    }
+
+    /// Counts the agents without a known past that have shown nothing yet, but have not made three exports either.
+    fn unproven(&self) -> usize {
+        let is_unproven = |(canary, vote): &(&Canary, &Vote)| {
+            let is_quiet =
+                matches!(vote, Vote::Judged(_)) && vote.findings().all(|(_, found)| *found == Finding::Quiet);
+            is_quiet && canary.evidence.past.is_none() && canary.intervals() < INTERVALS
+        };
+        self.new.iter().zip(self.votes).filter(is_unproven).count()
+    }
+}
+
+/// Returns the loss that most agents show.
+fn commonest<'a>(losses: &[&'a Loss]) -> Option<&'a Loss> {
+    let mut counts = BTreeMap::new();
+    for loss in losses {
+        *counts.entry(*loss).or_insert(0usize) += 1;
+    }
+    counts.into_iter().rev().max_by_key(|(_, count)| *count).map(|(loss, _)| loss)
+}
+
+fn agents(count: usize) -> String {
+    if count == 1 { "1 agent".into() } else { format!("{count} agents") }
+}

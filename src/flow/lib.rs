@@ -1,0 +1,33 @@
+//! The rules that turn collectors' own metrics into rates and verdicts. This crate has no I/O and reads no clock.
+//!
+//! Any node decodes a request into a [`Sample`]. The agent's owner records it in the agent's [`Track`], which gives a
+//! [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations, and [`Evidence`] for the
+//! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week.
+//!
+//! `docs/data-gate.md` explains the gate.
+
+mod decode;
+mod gate;
+mod hour;
+mod loss;
+mod packed;
+mod process;
+mod report;
+mod sample;
+mod series;
+mod signal;
+mod sums;
+mod track;
+
+pub use self::{
+    decode::{DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, decode_logs, decode_metrics},
+    gate::{Canary, Change, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
+    hour::AgentPoint,
+    loss::{Cause, Loss},
+    report::{Delta, ExporterRates, ProcessorRates, ReceiverRates, Report, State},
+    sample::{Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample},
+    series::{Point, Series},
+    signal::{Counts, Outcomes, PerSignal, Rates, Signal},
+    sums::{GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
+    track::Track,
+};

@@ -1,0 +1,95 @@
+//! Losses that a collector's counters show directly, without a comparison with other agents.
+
+use std::{fmt, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    process::{Component, Process, Step},
+    sample::Kind,
+    signal::Signal,
+};
+
+/// An agent *suffers* if more than this percentage of a component's items is refused or fails.
+pub(crate) const SUFFERING_PERCENT: u64 = 1;
+
+/// The way in which items are lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Cause {
+    /// An exporter gives up on items, or cannot queue them.
+    Failing,
+    /// An exporter holds a queue and has sent nothing for a whole interval.
+    Stuck,
+    /// A receiver refuses items.
+    Refusing,
+    /// An exporter falls behind steady traffic.
+    Backlog,
+    /// A processor drops far more than before.
+    Filtered,
+    /// Far fewer items reach an exporter than before, and no counter says why.
+    Missing,
+    /// A receiver that had steady traffic receives nothing.
+    Silent,
+}
+
+/// A loss and its place. It displays as a clause, such as "exporter `otlp` fails to send logs to `example.com:443`".
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Loss {
+    /// The signal whose items are lost.
+    pub signal: Signal,
+    /// The way in which they are lost.
+    pub cause: Cause,
+    /// The ID of the component; `None` if no single component is known.
+    pub component: Option<Arc<str>>,
+    /// The exporter's destination, if it is known.
+    pub destination: Option<Arc<str>>,
+}
+
+impl Loss {
+    pub(crate) fn at(component: &Component, cause: Cause) -> Self {
+        let Component { signal, id, destination, .. } = component;
+        Self { signal: *signal, cause, component: Some(Arc::clone(id)), destination: destination.clone() }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let signal = self.signal;
+        let Some(id) = &self.component else {
+            return write!(f, "most of the accepted {signal} reach no exporter");
+        };
+        let to = self.destination.as_ref().map(|destination| format!(" to `{destination}`")).unwrap_or_default();
+        match self.cause {
+            Cause::Failing => write!(f, "exporter `{id}` fails to send {signal}{to}"),
+            Cause::Stuck => write!(f, "exporter `{id}` queues {signal} and sends none{to}"),
+            Cause::Refusing => write!(f, "receiver `{id}` refuses {signal}"),
+            Cause::Backlog => write!(f, "exporter `{id}` sends {signal}{to} more slowly than they arrive"),
+            Cause::Filtered => write!(f, "processor `{id}` drops far more {signal} than before"),
+            Cause::Missing => write!(f, "exporter `{id}` sends far fewer {signal}{to} than before"),
+            Cause::Silent => write!(f, "receiver `{id}` no longer receives {signal}"),
+        }
+    }
+}
+
+impl Process {
+    /// Returns the signal's loss in an interval. Exporters come first, because their trouble makes receivers refuse.
+    pub(crate) fn loss(&self, signal: Signal, interval: usize, percent: u64) -> Option<Loss> {
+        let mut components = self.of(Kind::Exporter, signal).chain(self.of(Kind::Receiver, signal));
+        components.find_map(|component| Some(Loss::at(component, component.cause(interval, percent)?)))
+    }
+}
+
+impl Component {
+    /// Returns how this component loses items in an interval. Up to `percent` of its items may be refused or fail.
+    pub(crate) fn cause(&self, interval: usize, percent: u64) -> Option<Cause> {
+        let Step { passed, dropped, queue } = self.steps[interval];
+        let drops = u64::from(dropped) * 100 > (u64::from(passed) + u64::from(dropped)) * percent;
+        let queue_before = self.steps.get(interval + 1).map_or(0, |earlier| earlier.queue);
+        match self.kind {
+            Kind::Receiver => drops.then_some(Cause::Refusing),
+            Kind::Processor => None,
+            Kind::Exporter if drops => Some(Cause::Failing),
+            Kind::Exporter => (passed == 0 && queue_before > 0 && queue >= queue_before).then_some(Cause::Stuck),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The last exports of one collector process, as differences between successive exports.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    sample::{Kind, MAX_COMPONENTS, MAX_COUNT, Reading},
+    signal::{Counts, Signal},
+};
+
+/// The number of intervals that are kept. An *interval* is the time between two exports; index 0 is the latest.
+pub(crate) const INTERVALS: usize = 3;
+/// No component handles more items in a millisecond.
+const MAX_ITEMS_PER_MS: u64 = 10_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Process {
+    pub(crate) components: Vec<Component>,
+    /// The lengths of the latest intervals.
+    pub(crate) lengths_ms: [u64; INTERVALS],
+    /// The number of intervals that were seen in a row.
+    pub(crate) seen: u32,
+}
+
+/// One component, for one signal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Component {
+    pub(crate) kind: Kind,
+    pub(crate) signal: Signal,
+    pub(crate) id: Arc<str>,
+    pub(crate) destination: Option<Arc<str>>,
+    /// The counters at the latest export.
+    pub(crate) passed: u64,
+    pub(crate) dropped: u64,
+    pub(crate) queue_capacity: u32,
+    pub(crate) steps: [Step; INTERVALS],
+    /// Bit `n` is set if the component counted an item in interval `n`.
+    pub(crate) activity: u32,
+}
+
+/// The items of one component in one interval, and its queue at the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Step {
+    pub(crate) passed: u32,
+    pub(crate) dropped: u32,
+    pub(crate) queue: u32,
+}
+
+impl Process {
+    /// Returns the number of intervals whose steps are known.
+    pub(crate) fn intervals(&self) -> usize {
+        INTERVALS.min(self.seen as usize)
+    }
+
+    pub(crate) fn of(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &Component> {
+        self.components.iter().filter(move |component| component.kind == kind && component.signal == signal)
+    }
+
+    pub(crate) fn find(&self, kind: Kind, signal: Signal, id: &str) -> Option<&Component> {
+        self.of(kind, signal).find(|component| &*component.id == id)
+    }
+
+    pub(crate) fn counts(&self, signal: Signal, interval: usize) -> Counts {
+        self.sum(signal, |component| component.items(interval..interval + 1))
+    }
+
+    /// Adds up the passed and dropped items that `items` gives for each component of the signal.
+    pub(crate) fn sum(&self, signal: Signal, items: impl Fn(&Component) -> (u64, u64)) -> Counts {
+        let mut counts = Counts::default();
+        for component in self.components.iter().filter(|component| component.signal == signal) {
+            let (passed, dropped) = items(component);
+            counts += match component.kind {
+                Kind::Receiver => Counts { accepted: passed, refused: dropped, ..Counts::default() },
+                Kind::Processor => Counts { filtered: dropped, ..Counts::default() },
+                Kind::Exporter => Counts { sent: passed, failed: dropped, ..Counts::default() },
+            };
+        }
+        counts
+    }
+
+    /// Returns the share of the signal's fullest queue that is in use.
+    pub(crate) fn queue_share(&self, signal: Signal) -> f64 {
+        self.of(Kind::Exporter, signal).filter_map(Component::queue_share).fold(0.0, f64::max)
+    }
+
+    /// Takes the next export, `elapsed_ms` after the previous one. Returns whether that gave an interval.
+    ///
+    /// If the time is unknown, or a counter fell or grew absurdly, the export only becomes the base for the next.
+    pub(crate) fn advance(&mut self, readings: &[Reading], elapsed_ms: Option<u64>) -> bool {
+        let limit = elapsed_ms.unwrap_or(0).saturating_mul(MAX_ITEMS_PER_MS);
+        let mut plausible = elapsed_ms.is_some();
+        for component in &mut self.components {
+            component.steps.rotate_right(1);
+            component.steps[0] = Step::default();
+            component.activity <<= 1;
+        }
+        for reading in readings {
+            if let Some(component) = self.component(reading) {
+                plausible &= component.advance(reading, limit);
+            }
+        }
+        self.components.shrink_to_fit();
+        self.lengths_ms.rotate_right(1);
+        self.lengths_ms[0] = elapsed_ms.unwrap_or(0);
+        self.seen = if plausible { self.seen.saturating_add(1) } else { 0 };
+        plausible
+    }
+
+    fn component(&mut self, reading: &Reading) -> Option<&mut Component> {
+        let Reading { kind, signal, id, .. } = reading;
+        let is_it = |other: &Component| other.kind == *kind && other.signal == *signal && other.id == *id;
+        let index = self.components.iter().position(is_it).unwrap_or(self.components.len());
+        if index == self.components.len() && index < MAX_COMPONENTS {
+            self.components.push(Component {
+                kind: *kind,
+                signal: *signal,
+                id: self.shared(id),
+                destination: None,
+                passed: 0,
+                dropped: 0,
+                queue_capacity: 0,
+                steps: Default::default(),
+                activity: 0,
+            });
+        }
+        if let Some(destination) = &reading.destination
+            && self.components.get(index)?.destination.as_ref() != Some(destination)
+        {
+            self.components[index].destination = Some(self.shared(destination));
+        }
+        self.components.get_mut(index)
+    }
+
+    /// Returns the copy of a name that another component holds, because most components serve several signals.
+    fn shared(&self, name: &Arc<str>) -> Arc<str> {
+        let mut names = self.components.iter().flat_map(|other| other.destination.iter().chain([&other.id]));
+        Arc::clone(names.find(|other| *other == name).unwrap_or(name))
+    }
+}
+
+impl Component {
+    /// Returns the passed and the dropped items of some intervals.
+    pub(crate) fn items(&self, intervals: std::ops::Range<usize>) -> (u64, u64) {
+        let add = |(passed, dropped), step: &Step| (passed + u64::from(step.passed), dropped + u64::from(step.dropped));
+        self.steps[intervals].iter().fold((0, 0), add)
+    }
+
+    pub(crate) fn queue_share(&self) -> Option<f64> {
+        (self.queue_capacity > 0).then(|| (f64::from(self.steps[0].queue) / f64::from(self.queue_capacity)).min(1.0))
+    }
+
+    fn advance(&mut self, reading: &Reading, limit: u64) -> bool {
+        let passed = reading.passed.min(MAX_COUNT);
+        // Filtered items are the difference of two counters that are not read at the same instant, so they can dip.
+        let floor = if self.kind == Kind::Processor && passed >= self.passed { self.dropped } else { 0 };
+        let dropped = reading.dropped.clamp(floor, MAX_COUNT);
+        let growth = |new: u64, old| u32::try_from(new.checked_sub(old).filter(|items| *items <= limit)?).ok();
+        let items = growth(passed, self.passed).zip(growth(dropped, self.dropped));
+        (self.passed, self.dropped) = (passed, dropped);
+        let (passed, dropped) = items.unwrap_or_default();
+        self.steps[0] = Step { passed, dropped, queue: reading.queue_size };
+        self.activity |= u32::from(passed > 0 || dropped > 0);
+        if reading.queue_capacity > 0 {
+            self.queue_capacity = reading.queue_capacity;
+        }
+        items.is_some()
+    }
+}

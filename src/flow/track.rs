@@ -1,0 +1,212 @@
+//! The state that an agent's owner keeps between exports.
+
+use ampora_time::WallTime;
+
+use crate::{
+    gate::{DEFAULT_INTERVAL_MS, Evidence, Past, overdue_ms},
+    hour::{AgentPoint, Hour},
+    process::Process,
+    report::{Delta, Report, State, Window},
+    sample::Sample,
+    signal::{PerSignal, Signal},
+};
+
+/// An export arrives at most this long after it was made: the collector gives up after that.
+const MAX_DELAY_MS: u64 = 30_000;
+/// The most cores that a collector can use.
+const MAX_CORES: f64 = 4096.0;
+
+/// The recent exports of one agent. It takes less than 3 kB for a collector with three pipelines.
+///
+/// All instants that its methods take and return are times of the owner's clock. The agent's clock only tells
+/// processes apart and measures intervals.
+#[derive(Clone, Debug)]
+pub struct Track {
+    watched_since: WallTime,
+    interval_ms: u64,
+    latest: Option<Latest>,
+    process: Process,
+    /// The agent's own start time of the process before the current one.
+    previous_start: Option<WallTime>,
+    earlier: Option<Earlier>,
+    hour: Hour,
+}
+
+/// The latest export.
+#[derive(Clone, Copy, Debug)]
+struct Latest {
+    /// The two times of the sample.
+    start: WallTime,
+    at: WallTime,
+    /// The same two instants by the owner's clock.
+    began: WallTime,
+    arrived: WallTime,
+    memory_bytes: Option<u64>,
+    cpu_ms: Option<u64>,
+    cpu_cores: Option<f64>,
+}
+
+/// A process that has ended.
+#[derive(Clone, Debug)]
+struct Earlier {
+    began: WallTime,
+    ended: WallTime,
+    past: Past,
+}
+
+impl Track {
+    /// Returns the track of an agent that this node has owned since `since`, and that has exported nothing yet.
+    pub fn new(since: WallTime) -> Self {
+        Self {
+            watched_since: since,
+            interval_ms: DEFAULT_INTERVAL_MS,
+            latest: None,
+            process: Process::default(),
+            previous_start: None,
+            earlier: None,
+            hour: Hour::default(),
+        }
+    }
+
+    /// Takes a sample that arrived at `now`, and returns the items since the previous one.
+    ///
+    /// Returns `None` for a duplicate, for a sample that a later one has overtaken, for counters that fell or grew
+    /// absurdly, and for the first sample of a process whose earlier exports went to another owner.
+    pub fn record(&mut self, sample: &Sample, now: WallTime) -> Option<Delta> {
+        let uptime_ms = sample.at.ms_since(sample.start);
+        let (began, elapsed_ms, cpu_before) = match self.latest {
+            Some(latest) if latest.start == sample.start => {
+                (latest.began, Some(self.elapsed_ms(&latest, sample, now)?), latest.cpu_ms)
+            }
+            Some(latest) if self.is_from_earlier_process(&latest, sample, now) => return None,
+            latest => {
+                let watched_ms = now.ms_since(latest.map_or(self.watched_since, |latest| latest.arrived));
+                let is_new = uptime_ms <= watched_ms.max(DEFAULT_INTERVAL_MS).saturating_add(MAX_DELAY_MS);
+                self.end_process();
+                (now - uptime_ms, Some(uptime_ms).filter(|ms| is_new && *ms > 0), Some(0))
+            }
+        };
+        let cpu_cores = || Some(sample.cpu_ms?.checked_sub(cpu_before?)? as f64 / elapsed_ms? as f64);
+        let cpu_cores = cpu_cores().filter(|cores| *cores <= MAX_CORES);
+        let Sample { start, at, memory_bytes, cpu_ms, .. } = *sample;
+        self.latest = Some(Latest { start, at, began, arrived: now, memory_bytes, cpu_ms, cpu_cores });
+        if !self.process.advance(&sample.readings, elapsed_ms) {
+            return None;
+        }
+        // A single interval may have been cut short by a shutdown.
+        if self.process.intervals() > 1 {
+            self.interval_ms = self.process.lengths_ms[0].max(self.process.lengths_ms[1]);
+        }
+        let delta = Window::latest(&self.process).delta();
+        let point = AgentPoint {
+            at: now,
+            signals: PerSignal::from_fn(|signal| delta.signals[signal].per_second(delta.elapsed_ms)),
+            queue_share: PerSignal::from_fn(|signal| self.process.queue_share(signal)),
+            memory_bytes: memory_bytes.unwrap_or(0),
+            cpu_cores: cpu_cores.unwrap_or(0.0),
+        };
+        self.hour.record(&point, delta.elapsed_ms);
+        Some(delta)
+    }
+
+    /// Returns the time since the latest export of the same process; `None` if the sample is not later.
+    fn elapsed_ms(&self, latest: &Latest, sample: &Sample, now: WallTime) -> Option<u64> {
+        let (by_agent, by_owner) = (sample.at.ms_since(latest.at), now.ms_since(latest.arrived));
+        if by_agent > 0 {
+            let has_jumped = by_agent.abs_diff(by_owner) > MAX_DELAY_MS && by_owner > 0;
+            return Some(if has_jumped { by_owner } else { by_agent });
+        }
+        // The sample was overtaken, unless it comes so late that the agent's clock must have been set back.
+        (sample.at != latest.at && by_owner > MAX_DELAY_MS.min(self.interval_ms / 2)).then_some(by_owner)
+    }
+
+    fn is_from_earlier_process(&self, latest: &Latest, sample: &Sample, now: WallTime) -> bool {
+        self.previous_start == Some(sample.start)
+            || (sample.start < latest.start && now.ms_since(latest.arrived) < MAX_DELAY_MS)
+    }
+
+    fn end_process(&mut self) {
+        let process = std::mem::take(&mut self.process);
+        let Some(latest) = self.latest else {
+            return;
+        };
+        self.previous_start = Some(latest.start);
+        // A process that hardly ran says less about the agent than the one before it.
+        let past = match self.earlier.take() {
+            Some(earlier) if process.intervals() < 2 => Earlier { ended: latest.arrived, ..earlier },
+            _ => Earlier { began: latest.began, ended: latest.arrived, past: Past::of(&process) },
+        };
+        self.earlier = Some(past);
+    }
+
+    /// Returns the instant from which the track is stale, unless another export arrives: three exports are missed.
+    pub fn stale_at(&self) -> Option<WallTime> {
+        self.latest.map(|latest| latest.arrived + overdue_ms(self.interval_ms))
+    }
+
+    fn fresh(&self, now: WallTime) -> Option<Window<'_>> {
+        Window::current(&self.process).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
+    }
+
+    /// Returns the state; `None` if no rate is known yet, or the track is stale.
+    pub fn state(&self, now: WallTime) -> Option<State> {
+        self.fresh(now).map(Window::state)
+    }
+
+    /// Returns the items behind the current rates, for [`Sums`](crate::Sums); `None` whenever [`Self::state`] is.
+    pub fn delta(&self, now: WallTime) -> Option<Delta> {
+        self.fresh(now).map(Window::delta)
+    }
+
+    /// Returns the last known rates, even if they are stale.
+    pub fn report(&self, now: WallTime) -> Option<Report> {
+        let (latest, window) = (self.latest?, Window::current(&self.process)?);
+        Some(Report {
+            state: window.state(),
+            loss: Signal::ALL.into_iter().find_map(|signal| window.loss(signal)),
+            at: latest.arrived,
+            stale: self.fresh(now).is_none(),
+            interval_ms: self.interval_ms,
+            signals: PerSignal::from_fn(|signal| window.counts(signal).per_second(window.elapsed_ms())),
+            receivers: window.receivers(),
+            processors: window.processors(),
+            exporters: window.exporters(),
+            memory_bytes: latest.memory_bytes,
+            cpu_cores: latest.cpu_cores,
+        })
+    }
+
+    /// Returns the minutes of the last hour, oldest first. A minute without an export is left out.
+    pub fn series(&self, now: WallTime) -> Vec<AgentPoint> {
+        self.hour.points(now)
+    }
+
+    /// Returns the evidence for the data gate.
+    ///
+    /// A process that began before `offered` is the agent's past, so `offered` must not be later than the restart
+    /// that applied the release. For an agent on the old release, pass the start of the stage.
+    pub fn evidence(&self, offered: WallTime, now: WallTime) -> Evidence {
+        let nothing = Evidence::none(self.watched_since, offered, now);
+        let Some(latest) = self.latest else {
+            return nothing;
+        };
+        let restarted = latest.began >= offered;
+        let was_reporting = |ended: WallTime| ended + overdue_ms(self.interval_ms) > offered;
+        let past = if restarted {
+            let earlier = self.earlier.as_ref().filter(|earlier| earlier.began < offered);
+            earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
+        } else {
+            was_reporting(latest.arrived).then(|| Past::of(&self.process))
+        };
+        Evidence {
+            process: self.process.clone(),
+            restarted,
+            uptime_ms: latest.arrived.ms_since(latest.began),
+            age_ms: Some(now.ms_since(latest.arrived)),
+            interval_ms: self.interval_ms,
+            memory_bytes: latest.memory_bytes,
+            past,
+            ..nothing
+        }
+    }
+}
