@@ -75,8 +75,8 @@ codes! {
     BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is incomplete";
     /// The node that stores the agent's report is unreachable, or the report was deleted.
     BodyUnavailable = "body_unavailable", SERVICE_UNAVAILABLE, true, "the reported body is unavailable";
-    /// Connected agents in the group lack components that the version uses; `errors` lists them.
-    /// Set `allow_missing` to assign it anyway.
+    /// Connected agents in the group lack components that the version uses; `errors` lists them. Or the components that
+    /// they reported cannot be read. Set `allow_missing` to assign it anyway.
     ComponentsMissing = "components_missing", CONFLICT, false, "agents lack components of the configuration";
     /// The configuration is assigned to a group, or is being rolled out to one.
     ConfigurationInUse = "configuration_in_use", CONFLICT, false, "a group uses the configuration";

@@ -113,7 +113,6 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
 
     // The bridge handles offers in order, so `gateway` keeps its UID only if no earlier offer has deleted it.
     create_version(&testbed, &["gateway"]);
-    let warning = "the bridge deletes the collectors that k8s@2 leaves out: default/by-hand";
     let query = PreviewQuery {
         selector: Some(BRIDGES.to_owned()),
         priority: Some(1),
@@ -121,8 +120,8 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
         limit: None,
         r#continue: None,
     };
-    node.call_until(&PREVIEW_GROUP.at(["bridges"]).query(&query), "the warning", |preview| {
-        preview.warnings == [warning]
+    node.call_until(&PREVIEW_GROUP.at(["bridges"]).query(&query), "the deleted collector", |preview| {
+        preview.effect.deleted_collectors == ["default/by-hand".into()]
     });
     assign();
     assert_eq!(collectors(&cluster), both[1..]);

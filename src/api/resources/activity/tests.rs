@@ -40,6 +40,7 @@ async fn app_with_quarantine() -> TestApp {
     put_group(&app, &json!({"selector": "env=prod"})).await;
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
+    app.plan_rollouts();
     app
 }
 

@@ -49,7 +49,6 @@ async fn health_and_components_come_from_their_bodies() {
     let components = json!({"receivers": {"components": {"otlp": {}}}});
     let health = |body| records::Health {
         healthy: true,
-        precedes_offer: false,
         status: Arc::from("ok"),
         last_error: Arc::from(""),
         since: WallTime::ZERO,

@@ -118,14 +118,7 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
     let exporters = json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
     let tree = json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
     let body = Some(app.store_json(tree));
-    let health = Health {
-        healthy: false,
-        precedes_offer: false,
-        status: "".into(),
-        last_error: "".into(),
-        since: WallTime::ZERO,
-        body,
-    };
+    let health = Health { healthy: false, status: "".into(), last_error: "".into(), since: WallTime::ZERO, body };
     app.report(agent, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     let page = app.get("/agents?fields=row&labels=env,region").await.ok(200);
     assert_eq!(page["items"][0]["labels"], json!({"env": "prod"}));
@@ -244,6 +237,7 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
         }
         (4, _) => app.write(Method::PUT, &format!("{agent_path}/labels")).json(&json!({"env": env})),
         (5, false) => app.write(Method::DELETE, &agent_path),
+        (9, true) if choice == 0 => return app.plan_rollouts(),
         (_, false) => return app.report_health(app.add_agent(number, &[("env", env)]), ""),
         (5, true) => return app.release(agent, [ReleaseReason::Lost, ReleaseReason::Drained][choice % 2]),
         (6, true) => return app.report_health(agent, ["", "lost 1", "password=2"][choice]),

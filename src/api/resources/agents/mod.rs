@@ -4,6 +4,8 @@ mod adoption;
 #[cfg(test)]
 mod body_tests;
 mod counts;
+#[cfg(test)]
+mod course_tests;
 mod failure;
 pub(crate) mod faults;
 pub(crate) mod filter;

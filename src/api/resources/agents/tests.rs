@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use ampora_live::state::{StateContext, config_condition};
 use ampora_raft::fleet::{Desired, Fleet};
-use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{
-    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, ReleaseRef, Released,
-    Synopsis,
+    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released,
 };
 use ampora_rest::agents::{AgentState, ConfigCondition as Condition};
 use ampora_time::{FleetTime, WallTime};
@@ -53,15 +52,20 @@ fn released_agent_is_stale_only_after_a_drain() {
     }
 }
 
-#[test]
-fn drift_follows_the_latest_status_report() {
+#[tokio::test]
+async fn drift_follows_the_latest_status_report() {
     use Condition::{Applying, Current, Failed, NoCapability, Offline, Unknown};
 
-    let desired_hash = ConfigHash([1; 32]);
+    let app = TestApp::new();
+    app.upload_version("edge", "a: 1\n").await;
+    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"})).await;
+    let fleet = crate::http::backend::Backend::view(&*app.memory).fleet;
+    let desired = fleet.desired(&record());
+    let desired_hash = desired.version.as_ref().unwrap().hash;
     let other = vec![2; 32];
-    let desired_bytes = vec![1; 32];
+    let desired_bytes = desired_hash.0.to_vec();
     let reported =
-        |hash: &[u8], status| ConfigState { reported_hash: Some(hash.to_vec()), status, ..ConfigState::default() };
+        |hash: &[u8], status| ConfigState { reported_hash: Some(hash.into()), status, ..ConfigState::default() };
     let failed = ConfigState { failed_hash: Some(desired_hash), ..reported(&other, ConfigStatus::Applied) };
     let sent = ConfigState { sent_hash: Some(desired_hash), ..ConfigState::default() };
     let unreported = ConfigState::default;
@@ -72,21 +76,11 @@ fn drift_follows_the_latest_status_report() {
         let mut record = record();
         record.capabilities = capabilities;
         record.config = config;
-        let desired = Desired {
-            group: None,
-            version: Some(ReleaseRef {
-                configuration: Arc::from("edge"),
-                version: 1,
-                hash: desired_hash,
-                synopsis: Synopsis::default(),
-            }),
-        };
-        let (fleet, unassigned) = (Fleet::default(), Desired::default());
         let found = config_condition(&record, &desired, &fleet, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
-        let unassigned_condition = config_condition(&record, &unassigned, &fleet, state);
+        let unassigned_condition = config_condition(&record, &Desired::default(), &fleet, state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
-        assert_eq!(found == Condition::Current, hint(found, record.uid, "", "g").is_empty());
+        assert_eq!(found == Condition::Current, hint(found, &record, &desired, "").is_empty());
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
     let applying = reported(&desired_bytes, ConfigStatus::Applying);
@@ -116,7 +110,6 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
     AgentUpdate {
         health: Some(records::Health {
             healthy: false,
-            precedes_offer: false,
             status: Arc::from("StatusRecoverableError"),
             last_error: Arc::from("GET http://u:hunter2@h failed"),
             since: WallTime::ZERO,
@@ -169,6 +162,7 @@ async fn agent_response_has_every_documented_field() {
         "config": {
             "desired_hash": hash,
             "desired": {"name": "edge", "version": 1},
+            "withheld": null,
             "reported_hash": hash,
             "status": "failed",
             "error": "no such receiver",

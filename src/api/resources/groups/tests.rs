@@ -9,6 +9,7 @@ use crate::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;
+mod content;
 mod kinds;
 mod plans;
 mod variables;
@@ -112,7 +113,7 @@ async fn selector_on_reported_labels_causes_a_warning() {
     }
     let found_warnings = warnings("env=prod").await;
     let text = found_warnings[0].as_str().unwrap();
-    assert!(text.contains("token bare decide") && text.contains("server.KEY"), "{text}");
+    assert!(text.contains("token bare can join") && text.contains("server.KEY"), "{text}");
     for path in ["/groups/prod", "/groups/prod/preview"] {
         let for_viewer = app.get(path).await.ok(200)["warnings"].to_string();
         assert!(for_viewer.contains("server.KEY") && !for_viewer.contains("bare"), "{for_viewer}");

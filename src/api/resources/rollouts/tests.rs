@@ -1,5 +1,6 @@
 //! Tests of the rollout endpoints.
 
+mod progress;
 mod start;
 
 use ampora_raft::ids::InstanceUid;

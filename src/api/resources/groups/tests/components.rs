@@ -1,5 +1,6 @@
 //! Tests that missing components are reported and prevent an assignment.
 
+use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
@@ -86,6 +87,39 @@ async fn assignment_with_missing_components_requires_allow_missing() {
     put_group(&app, "prod", body).await.ok(200);
     let other = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
     put_group(&app, "lab", other).await.ok(201);
+}
+
+#[tokio::test]
+async fn a_list_that_cannot_be_read_fails_the_check_and_an_absent_one_is_noted() {
+    let app = app();
+    app.upload_version("edge", &KAFKA.replace("kafka/a", "debug")).await;
+    let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
+    let checked = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&body).send().await.json();
+    let note = "the components of edge@1 are not checked for 1 agent of prod that reports none";
+    assert_eq!(checked["effect"]["notes"], json!([note]));
+
+    let lost = AgentUpdate { components: Some(BodyHash([7; 32])), ..AgentUpdate::default() };
+    app.report(InstanceUid::from_u128(3), lost);
+    let refused = put_group(&app, "prod", body.clone()).await.problem(409, "components_missing");
+    assert!(refused["detail"].as_str().unwrap().contains("1 connected agent of prod reported cannot be read"));
+    let draft = check(&app, "?selector=env=prod", json!({"files": [{"body": KAFKA}]})).await.ok(200);
+    assert_eq!(draft["not_checked"][1], "whether the agents have these components");
+    body["allow_missing"] = json!(true);
+    put_group(&app, "prod", body).await.ok(201);
+}
+
+#[tokio::test]
+async fn more_distinct_lists_than_the_limit_fail_the_check() {
+    let app = TestApp::new();
+    app.upload_version("edge", KAFKA).await;
+    for number in 1..=65_u8 {
+        let exporters = json!({"kafka": {}, format!("other{number}"): {}});
+        let list = json!({"receivers": {"components": {"otlp": {}}}, "exporters": {"components": exporters}});
+        let update = AgentUpdate { components: Some(app.store_json(list)), ..AgentUpdate::default() };
+        app.report(app.add_agent(number.into(), &[]), update);
+    }
+    let refused = put_group(&app, "prod", json!({"selector": "*", "configuration": {"name": "edge"}})).await;
+    assert!(refused.problem(409, "components_missing")["detail"].as_str().unwrap().contains("1 connected agent"));
 }
 
 #[tokio::test]

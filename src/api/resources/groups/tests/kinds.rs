@@ -1,6 +1,6 @@
 //! Tests that a group gives each member only versions of a kind that it can run.
 
-use ampora_raft::ids::InstanceUid;
+use ampora_raft::ids::{BodyHash, InstanceUid};
 
 use super::*;
 
@@ -58,6 +58,7 @@ async fn a_bridge_gets_nothing_when_its_group_returns_to_a_version_for_collector
     let desired = async |uid| app.get(&format!("/agents/{uid}")).await.ok(200)["config"]["desired"]["name"].clone();
     put_group(&app, "g", assignment("edge", "all-at-once")).await.ok(201);
     put_group(&app, "g", assignment("k8s", "slow-start")).await.ok(200);
+    app.plan_rollouts();
     assert_eq!((desired(collector).await, desired(bridge).await), (json!("edge"), json!("k8s")));
     app.write(Method::POST, "/groups/g/revert").send().await.ok(200);
     assert_eq!((desired(collector).await, desired(bridge).await), (json!("edge"), json!(null)));
@@ -103,5 +104,18 @@ async fn a_preview_names_the_collectors_that_a_bridge_would_delete() {
     let effective = app.store_files(&[("prod/kept", MANAGED), ("prod/lost", MANAGED), ("prod/reported", &reported)]);
     app.report(bridge, AgentUpdate { effective: Some(effective), ..AgentUpdate::default() });
     let preview = app.get("/groups/g/preview?selector=*&configuration=k8s").await.ok(200);
-    assert_eq!(preview["warnings"][1], "the bridge deletes the collectors that k8s@1 leaves out: prod/lost");
+    assert_eq!(preview["effect"]["deleted_collectors"], json!(["prod/lost"]));
+}
+
+#[tokio::test]
+async fn the_collectors_of_a_bridge_are_taken_from_its_release_if_its_report_cannot_be_read() {
+    let (app, [_, bridge, _]) = mixed_fleet().await;
+    let group = put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(201);
+    app.report_config(bridge, group["configuration"]["hash"].as_str().unwrap(), ConfigStatus::Applied, "");
+    app.report(bridge, AgentUpdate { effective: Some(BodyHash([7; 32])), ..AgentUpdate::default() });
+    let files = json!({"files": [{"name": "prod/new", "body": MANAGED}]});
+    app.write(Method::POST, "/configurations/k8s/versions").json(&files).send().await.ok(201);
+    let effect = &put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(200)["effect"];
+    assert_eq!(effect["deleted_collectors"], json!(["prod/kept"]));
+    assert!(effect["notes"].to_string().contains("may delete some that are not listed"), "{effect}");
 }
