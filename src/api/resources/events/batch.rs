@@ -180,7 +180,9 @@ impl BatchBuilder<'_> {
             old.rollout(record.id).is_some_and(|before| before.progress.counts.hurt() != record.progress.counts.hurt())
         });
         let mut names = new.changed_groups(old);
-        names.extend(recounted.filter_map(|record| new.group(&record.group)).map(|group| Arc::clone(&group.name)));
+        names.extend(recounted.map(|record| Arc::clone(&record.group)));
+        // Rollouts and quarantines outlive their group, whose deletion must not be reported again.
+        names.retain(|name| old.group(name).or(new.group(name)).is_some());
         names.sort();
         names.dedup();
         let mut member_counts = count_members_by_group(&self.new.index, &names);
