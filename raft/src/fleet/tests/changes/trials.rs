@@ -62,7 +62,7 @@ fn the_way_back_skips_releases_that_never_settled() {
 
 #[test]
 fn a_push_tries_a_failed_release_again() {
-    for target in [Target::Agent(uid(1)), crate::fleet::tests::bulk::target(Some(selector("*")), 0)] {
+    for target in [Target::Agent(uid(1)), crate::fleet::tests::bulk::target(Some(selector("*")), 4)] {
         let mut log = Log::offering();
         log.fail_offer(1, 2);
         log.follow_offer(1);
