@@ -60,8 +60,8 @@ impl<'a> StageMatches<'a> {
         }
     }
 
-    /// Refuses an empty stage in a plan that the request states. Another plan is checked only if it guards a new release
-    /// for existing members, so that a group can be set up before its agents exist.
+    /// Refuses an empty stage in a plan that the request states. Another plan is checked only if it guards a new
+    /// release for existing members, so that a group can be set up before its agents exist.
     pub(crate) fn check(&self, comparison: &Comparison<'_>) -> Result<(), ChangeError> {
         for Unmatched { rollout, stages, has_members } in self.0.values() {
             let Some(&(index, _)) = stages.first() else { continue };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::proposal::{Change, Edit};
+use ampora_raft::proposal::{Change, Edit, PutGroup};
 use ampora_raft::records::{Group, Pace, Rollout, RolloutPlan};
 use ampora_rest::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
 use ampora_rollouts::impact::Impact;
@@ -51,10 +51,9 @@ impl<'a> Comparison<'a> {
 
     /// Returns `true` if the request states the stages of a started rollout.
     pub(crate) fn has_own_plan(&self, started: &Rollout) -> bool {
-        self.change.edits.iter().any(|edit| match edit {
-            Edit::PutGroup(put) => put.name == started.group && put.start.as_ref().is_some_and(|it| it.plan.is_some()),
-            _ => false,
-        })
+        let has_plan = |put: &PutGroup| put.start.as_ref().is_some_and(|start| start.plan.is_some());
+        let mut edits = self.change.edits.iter();
+        edits.any(|edit| matches!(edit, Edit::PutGroup(put) if put.name == started.group && has_plan(put)))
     }
 
     /// Returns the effect, without the parts that need the files.

@@ -1,6 +1,7 @@
 //! Plans a change. Every request that alters what agents run takes these steps, whether it is a dry run or not.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ampora_proto::config::Files;
 use ampora_raft::consensus::View;
@@ -68,9 +69,9 @@ impl ChangeContext<'_> {
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
         let ChangeRequest { change, new_files, .. } = request;
         content::describe(self.bodies, &view.fleet, &after.fleet, &impact, &new_files, hides_values, &mut effect).await;
-        let states_values =
+        let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
-        if self.hides_secrets && change.edits.iter().any(states_values) {
+        if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }
         Ok(Planned { change, new_files, after, outcome, impact, effect })
@@ -111,20 +112,23 @@ impl ChangeContext<'_> {
     }
 
     fn try_change(&self, view: &View, change: &Change) -> Result<(View, Changed), ChangeError> {
-        let (after, outcome) = self.apply_to_copy(view, &change.clone().into()).map_err(|error| {
-            let group = match &error {
-                ChangeError::Rejected(Rejection::VersionQuarantined(group)) => Some(group.clone()),
-                ChangeError::Rejected(Rejection::RolloutOpen { rollout, .. }) => {
-                    view.fleet.rollout(*rollout).map(|open| open.group.clone())
-                }
-                _ => None,
-            };
-            match group {
-                Some(group) => error.in_group(&group),
-                None => error,
-            }
-        })?;
+        let tried = self.apply_to_copy(view, &change.clone().into());
+        let (after, outcome) = tried.map_err(|error| name_group(&view.fleet, error))?;
         Ok((after, outcome.into_result()?))
+    }
+}
+
+/// Attributes a rejection that only the trial can find to its group.
+fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
+    if let ChangeError::Rejected(Rejection::VersionQuarantined(group)) = &error {
+        let group = Arc::clone(group);
+        error.in_group(&group)
+    } else if let ChangeError::Rejected(Rejection::RolloutOpen { rollout, .. }) = &error
+        && let Some(open) = fleet.rollout(*rollout)
+    {
+        error.in_group(&open.group)
+    } else {
+        error
     }
 }
 

@@ -54,10 +54,12 @@ impl<'a> Renderer<'a> {
 
     /// Completes the assignment of an edit, and checks its files if they are new to the group.
     pub(crate) async fn render_edit(&mut self, edit: &mut Edit) -> Result<(), ChangeError> {
-        let (name, rendered) = match edit {
-            Edit::PutGroup(put) => (Arc::clone(&put.name), self.render_put(put).await),
-            Edit::Revert { name, to: Some(to), .. } => (Arc::clone(name), self.render_return(name, to).await),
-            _ => return Ok(()),
+        let (name, rendered) = if let Edit::PutGroup(put) = edit {
+            (Arc::clone(&put.name), self.render_put(put).await)
+        } else if let Edit::Revert { name, to: Some(to), .. } = edit {
+            (Arc::clone(name), self.render_return(name, to).await)
+        } else {
+            return Ok(());
         };
         let assigned = self.fleet.group(&name).and_then(|group| group.assigned.as_ref()).map(|release| release.id);
         match rendered.map_err(|error| error.in_group(&name))? {

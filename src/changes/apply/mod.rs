@@ -57,12 +57,8 @@ pub async fn plan(
     }
     let groups = planner.compare_groups(declared.groups).await?;
     let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
-    let mut planned = planner.plan_groups(groups, &deleted).await.map_err(|error| match error {
-        ChangeError::InGroup { group, error } if listed_groups.contains(&*group) => {
-            locate_error(PlannedKind::Group, &group)(*error)
-        }
-        error => error,
-    })?;
+    let planned = planner.plan_groups(groups, &deleted).await;
+    let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
     if declared.prune {
         planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
         prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);
@@ -76,4 +72,12 @@ pub async fn plan(
 /// Returns a function that prefixes the pointers of an error with the location of the object in the request.
 fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(ChangeError) -> ChangeError {
     move |error| error.within(format!("/{kind}s/{name}"))
+}
+
+/// Points an error to the group that it concerns, if the request lists that group.
+fn locate_in_groups(listed: &BTreeSet<String>, error: ChangeError) -> ChangeError {
+    let ChangeError::InGroup { group, error } = error else {
+        return error;
+    };
+    if listed.contains(&*group) { locate_error(PlannedKind::Group, &group)(*error) } else { *error }
 }

@@ -199,8 +199,8 @@ fn own_plan(start: &PutGroup) -> Option<&StagedPlan> {
     start.start.as_ref()?.plan.as_deref()
 }
 
-/// Checks that the rollout follows the group's standing plan, and checks all members against the invitation's `selector`
-/// and `max_affected`. A member that is not affected now may connect, or begin to accept configuration, at any time.
+/// Checks that the rollout follows the group's standing plan, and checks all members against the invitation's
+/// `selector` and `max_affected`. A member that is not affected now may connect, or begin to accept configuration.
 async fn check_group(
     fleet: &Fleet,
     InvitedCluster { name, invitation }: &InvitedCluster,

@@ -133,6 +133,7 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
     let dry_run = delete("dry_run=true").await.ok(200);
     assert_eq!(dry_run["would_change"]["count"], 0, "both groups have the same target");
     post_action(&app, "revert").await;
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
     assert_eq!(delete("dry_run=true").await.ok(200)["would_change"]["count"], 6);
     delete("max_affected=5").await.problem(409, "too_many_affected");
     assert_eq!(delete("max_affected=6").await.status.as_u16(), 204);
