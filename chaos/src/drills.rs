@@ -16,7 +16,7 @@ use crate::world::{World, retry_until_success};
 const SECOND_US: u64 = 1_000_000;
 
 /// How far the faulty wall clock is ahead: 40 days.
-const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
+pub(crate) const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
 
 impl World {
     /// Performs the drill that the seed selects. `backups` has an old copy of each node's disk.

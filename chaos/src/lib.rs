@@ -21,6 +21,7 @@ pub mod mutants;
 pub mod nemesis;
 pub mod network;
 pub mod rng;
+mod staged;
 pub mod sweep;
 pub mod trace;
 pub mod world;

@@ -6,6 +6,9 @@
 use ampora_raft::mutants::Mutant;
 
 /// Returns the invariant that must detect the bug, or two invariants if either may detect it first.
+///
+/// The list is empty for a bug that needs edits of groups or agents that leave. The simulation skips those, because the
+/// model in `src/rollouts` detects them.
 pub fn expected(mutant: Mutant) -> &'static [&'static str] {
     match mutant {
         Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],
@@ -26,7 +29,12 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::LeaderClockTrusted => &["no_invented_downtime"],
         Mutant::StageLeaks => &["stage_contained"],
         Mutant::PauseIgnored => &["paused_means_paused"],
-        Mutant::RollbackKeepsSent => &["rollback_reaches_all"],
+        Mutant::RollbackKeepsSent | Mutant::RollbackEndsEarly => &["rollback_reaches_all"],
+        Mutant::EvidenceIgnored => &["stage_needs_evidence"],
+        Mutant::MovesNotAnnounced
+        | Mutant::NewcomersAdmitted
+        | Mutant::QuarantineLeftBehind
+        | Mutant::CanariesNotReplaced => &[],
     }
 }
 
@@ -65,6 +73,7 @@ mod tests {
             "stage_contained",
             "paused_means_paused",
             "rollback_reaches_all",
+            "stage_needs_evidence",
         ] {
             let mut mutants = Mutant::VARIANTS.iter();
             assert!(mutants.any(|mutant| expected(*mutant) == [name]), "{name}");

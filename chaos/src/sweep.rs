@@ -61,8 +61,9 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         Ok(true)
     })?;
     let mut found: usize = 0;
-    let selected_mutants = if plan.mutants { Mutant::VARIANTS } else { &[] };
-    for mutant in selected_mutants {
+    let is_selected = |mutant: &Mutant| plan.mutants && !mutants::expected(*mutant).is_empty();
+    let selected_mutants: Vec<_> = Mutant::VARIANTS.iter().copied().filter(is_selected).collect();
+    for mutant in &selected_mutants {
         let name = &mutant.to_string();
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut found_by = None;

@@ -15,7 +15,7 @@ use ampora_time::WallTime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::clients::{AGENTS, AgentState, Clients, roll_out};
+use crate::clients::{AGENTS, AgentState, Clients};
 use crate::clocks::DRIFT_BOUND_PPM;
 use crate::cluster::{Environment, run_node};
 use crate::handle::{NodeHandle, OperatorRequest};
@@ -33,12 +33,9 @@ const STEP_US: u64 = 2_000;
 const FAULTS_FROM_US: u64 = 6_000_000;
 const FAULTS_UNTIL_US: u64 = 45_000_000;
 
-/// The length of the period with faults during a staged rollout.
-const STAGED_FAULTS_US: u64 = 12_000_000;
-
 /// The time limit for recovery. It applies after the random faults, and again after the drill (a simulated operational
 /// accident).
-const RECOVERY_US: u64 = 155_000_000;
+pub(crate) const RECOVERY_US: u64 = 155_000_000;
 
 /// Interval between checks of the invariant `bounded`.
 const STEPS_PER_CHECK: u64 = 250;
@@ -95,6 +92,7 @@ impl World {
             agents: Arc::new(Mutex::new(vec![AgentState::default(); AGENTS])),
             tasks: Tasks::new(),
             faults_ended: Arc::new(AtomicBool::new(false)),
+            must_heal: Arc::default(),
         };
         Self {
             network: Network::new(trace.clone(), Rng::new(seed, 1)),
@@ -148,7 +146,7 @@ impl World {
         Ok(())
     }
 
-    fn inject_faults(&mut self, rng: Rng, until_us: u64) -> anyhow::Result<()> {
+    pub(crate) fn inject_faults(&mut self, rng: Rng, until_us: u64) -> anyhow::Result<()> {
         let mut nemesis = Nemesis::new(rng);
         while self.trace.now_us() < until_us && self.is_clean() {
             nemesis.act(self)?;
@@ -157,34 +155,13 @@ impl World {
         nemesis.end(self)
     }
 
-    /// Runs a staged rollout of a failing version under a second series of faults.
-    fn roll_out_in_stages(&mut self, seed: u64) -> anyhow::Result<()> {
-        let (started, mut has_started) = oneshot::channel();
-        let (ended, mut result) = oneshot::channel();
-        let operator = roll_out(self.clients.clone(), Rng::new(seed, 3), started);
-        self.client_machine.spawn(async move { drop(ended.send(operator.await)) });
-        let until_us = self.trace.now_us() + RECOVERY_US;
-        while result.is_empty() && self.trace.now_us() < until_us && self.is_clean() {
-            if has_started.try_recv().is_ok() {
-                self.inject_faults(Rng::new(seed, 4), self.trace.now_us() + STAGED_FAULTS_US)?;
-            }
-            self.step();
-        }
-        self.recover();
-        if self.is_clean() {
-            result.try_recv()??;
-            self.oracle.check_rollback(&self.clients.agents.lock());
-        }
-        Ok(())
-    }
-
     /// Returns `true` if no invariant was violated. A run ends at the first violation, which usually causes later ones.
-    fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.trace.violations().is_empty()
     }
 
     /// Runs until everything has recovered or the recovery period is over, and checks the result.
-    fn recover(&mut self) {
+    pub(crate) fn recover(&mut self) {
         let until_us = self.trace.now_us() + RECOVERY_US;
         while self.trace.now_us() < until_us && self.is_clean() {
             self.run_for(STEPS_PER_CHECK * STEP_US);
@@ -204,9 +181,9 @@ impl World {
         }
     }
 
-    fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.trace.advance(STEP_US);
-        let wall_time = WALL_TIME + self.trace.now_us() / 1000;
+        let wall_time = true_wall_time(&self.trace);
         for packet in self.network.take_arrived() {
             let handle = self.handles.iter().find(|handle| handle.node == packet.to);
             let inbox = handle.and_then(|handle| handle.with(|process| process.inbox.clone()));
@@ -292,6 +269,11 @@ impl World {
     pub fn power(&self, index: usize) -> PowerState {
         self.machines.get(index).map_or(PowerState::Off, |machine| machine.power)
     }
+}
+
+/// Returns the time that a correct wall clock shows.
+pub(crate) fn true_wall_time(trace: &Trace) -> WallTime {
+    WALL_TIME + trace.now_us() / 1000
 }
 
 /// Forms one cluster of all nodes, as operators and joining nodes would.

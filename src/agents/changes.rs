@@ -302,6 +302,6 @@ mod tests {
         changes.publish(3, vec![Effect::AgentChanged { uid, may_change_desired: true }]);
         let (agents, moved) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
-        assert!(moved.is_empty() && changes.take_cleared_failures().is_empty());
+        assert!(moved.is_empty());
     }
 }

@@ -3,6 +3,7 @@
 //! It connects to any node, reports its state and follows instructions. If the node stops responding, it connects to
 //! another one.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ampora_proto::wire;
@@ -24,8 +25,30 @@ const SOCKET_MAX: usize = 16;
 /// How long the agent waits for a response before it closes the connection.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Every agent fails to apply a configuration that contains this text.
-pub(super) const BAD_MARKER: &str = "breaks";
+/// Agents with a lower number than this can run a configuration of [`Quality::Fragile`].
+const ROBUST_AGENTS: usize = 4;
+
+/// Says which agents can apply a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Quality {
+    /// All agents.
+    Good,
+    /// Only the first [`ROBUST_AGENTS`].
+    Fragile,
+    /// No agent.
+    Bad,
+}
+
+impl Quality {
+    /// Returns the text by which agents recognize such a configuration.
+    pub(super) fn marker(self) -> &'static str {
+        match self {
+            Self::Good => "works",
+            Self::Fragile => "fragile",
+            Self::Bad => "breaks",
+        }
+    }
+}
 
 /// The observable state of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,7 +147,8 @@ impl SimulatedAgent {
                     if silent_for > TIMEOUT || self.rng.chance(4) {
                         return;
                     }
-                    let outgoing = if !self.clients.have_faults_ended() && self.rng.chance(150) {
+                    let heals = self.clients.must_heal.load(Ordering::Relaxed) && !self.reporter.is_healthy();
+                    let outgoing = if heals || !self.clients.have_faults_ended() && self.rng.chance(150) {
                         let outgoing = self.reporter.toggle_health();
                         self.note(format_args!("turns: {:?}", self.reporter));
                         outgoing
@@ -158,10 +182,10 @@ impl SimulatedAgent {
         if let Some(offer) = message.remote_config {
             self.clients.oracle.on_offered(self.number, &offer.config_hash);
             let files = offer.config.unwrap_or_default().config_map;
-            let bodies = files.into_values().map(|file| file.body);
-            let fails = bodies
-                .into_iter()
-                .any(|body| body.windows(BAD_MARKER.len()).any(|window| window == BAD_MARKER.as_bytes()));
+            let is = |quality: Quality| {
+                files.values().any(|file| String::from_utf8_lossy(&file.body).contains(quality.marker()))
+            };
+            let fails = is(Quality::Bad) || is(Quality::Fragile) && self.number >= ROBUST_AGENTS;
             outgoing.extend(self.reporter.apply_offer(offer.config_hash, fails));
         }
         if message.command.is_some() {

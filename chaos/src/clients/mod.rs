@@ -7,10 +7,11 @@ mod operator;
 mod reporter;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use agent::AgentState;
 use ampora_base::tasks::Tasks;
-pub(crate) use operator::staged::roll_out;
+pub(crate) use operator::staged::{assign_quarantined, roll_out_by_percent, roll_out_to_canaries};
 use parking_lot::Mutex;
 
 use crate::handle::NodeHandle;
@@ -35,7 +36,9 @@ pub struct Clients {
     /// The tasks of agents and operators.
     pub tasks: Tasks,
     /// Set when fault injection has ended. Operators then stop sending requests.
-    pub faults_ended: Arc<std::sync::atomic::AtomicBool>,
+    pub faults_ended: Arc<AtomicBool>,
+    /// Set when unhealthy agents are to become healthy.
+    pub must_heal: Arc<AtomicBool>,
 }
 
 impl Clients {
@@ -51,6 +54,7 @@ impl Clients {
             operator::Role::Registers,
             operator::Role::Registers,
             operator::Role::Registers,
+            operator::Role::LinkedGroups,
         ];
         for (number, role) in (2_000..).zip(operators) {
             self.tasks.spawn(operator::run(self.clone(), number, role, Rng::new(seed, number)));
@@ -59,6 +63,6 @@ impl Clients {
 
     /// Returns whether fault injection has ended.
     pub fn have_faults_ended(&self) -> bool {
-        self.faults_ended.load(std::sync::atomic::Ordering::Relaxed)
+        self.faults_ended.load(Ordering::Relaxed)
     }
 }

@@ -14,17 +14,17 @@ use ampora_raft::consensus::{Committed, ProposeError, View};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{
-    Assign, CreateDispatch, CreateVersion, Idempotency, Origin, Proposal, PutGroup, StageBody,
+    Assign, Change, CreateDispatch, CreateVersion, Edit, Idempotency, Origin, Proposal, PutGroup, StageBody, StageEdits,
 };
 use ampora_raft::records::{Action, FileMeta, Pace, Synopsis, Target};
 use ampora_raft::selector::Selector;
 use tokio::sync::oneshot;
 
-use super::agent::BAD_MARKER;
+use super::agent::Quality;
 use super::reporter::CAPABILITY;
 use super::{AGENTS, Clients};
 use crate::handle::OperatorRequest;
-use crate::invariants::{Acked, Call, Op};
+use crate::invariants::{Acked, Call, LINKED_GROUPS, Op};
 use crate::rng::Rng;
 
 /// Time limit for a call.
@@ -45,6 +45,8 @@ pub(super) enum Role {
     Dispatches,
     /// Reads and changes registers.
     Registers,
+    /// Changes several groups together.
+    LinkedGroups,
 }
 
 struct Operator {
@@ -63,6 +65,7 @@ pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
             Role::Configurations => operator.rng.millis(2_000, 9_000),
             Role::Dispatches => operator.rng.millis(300, 2_500),
             Role::Registers => operator.rng.millis(20, 600),
+            Role::LinkedGroups => operator.rng.millis(500, 3_000),
         };
         tokio::time::sleep(pause).await;
         round += 1;
@@ -70,6 +73,7 @@ pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
             Role::Configurations => operator.roll_out_new_version(round).await,
             Role::Dispatches => operator.instruct(round).await,
             Role::Registers => operator.compare_and_set().await,
+            Role::LinkedGroups => operator.change_linked_groups(round).await,
         }
     }
 }
@@ -136,23 +140,39 @@ impl Operator {
 
     /// Creates a version that either works or fails everywhere, and assigns it to all agents.
     async fn roll_out_new_version(&mut self, round: u64) {
-        let bad = self.rng.chance(300);
-        let Some((version, _)) = self.create_version(round, bad).await else {
+        let quality = if self.rng.chance(300) { Quality::Bad } else { Quality::Good };
+        let Some((version, _)) = self.create_version(round, quality).await else {
             return;
         };
-        if let Some(Outcome::Group { group, .. }) = self.request(assign(version, Pace::SlowStart)).await {
+        self.change_group(assign(version, Pace::SlowStart)).await;
+    }
+
+    /// Gives all linked groups a new priority. All edits but the last are staged, each in an entry of its own.
+    async fn change_linked_groups(&mut self, round: u64) {
+        let (change, priority) = (u128::from(round), i32::try_from(round).unwrap_or(0));
+        let [staged @ .., last] = LINKED_GROUPS.map(|name| put_priority(name, priority, None));
+        let mut parts = 0;
+        for edit in staged {
+            self.request_without_key(StageEdits { change, part: parts, edits: vec![edit] }.into()).await;
+            parts += 1;
+        }
+        self.change_group(Change { staged: Some((change, parts)), ..last.into() }.into()).await;
+    }
+
+    async fn change_group(&mut self, proposal: Proposal) {
+        if let Some(Outcome::Changed { group: Some(group), .. }) = self.request(proposal).await {
             self.clients.oracle.record_acked(Acked::Group(group.name.clone(), group.revision));
         }
     }
 
     /// Creates a version of the configuration `edge`. Returns its number and hash.
-    async fn create_version(&mut self, round: u64, bad: bool) -> Option<(u32, ConfigHash)> {
-        let text = format!("round: {round}\nwhat: {}\n", if bad { BAD_MARKER } else { "works" });
+    async fn create_version(&mut self, round: u64, quality: Quality) -> Option<(u32, ConfigHash)> {
+        let text = format!("round: {round}\nwhat: {}\n", quality.marker());
         let size = text.len();
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: text.into() };
         let files = Files::new(vec![file]).ok()?;
         let digest = hash(&files);
-        if bad {
+        if quality == Quality::Bad {
             self.clients.oracle.mark_as_bad(digest);
         }
         let stage =
@@ -258,19 +278,10 @@ impl Operator {
     async fn write(&mut self, register: u64, expected: u64) {
         let value = i32::try_from(self.rng.below(1 << 30)).unwrap_or(0);
         let began_us = self.clients.trace.now_us();
-        let put = Proposal::PutGroup(PutGroup {
-            name: register_name(register).into(),
-            revision: Some(expected),
-            selector: Selector::parse("nobody=here").ok(),
-            priority: Some(value),
-            assign: Assign::Keep,
-            pace: None,
-            rendered: None,
-        });
-        let outcome = self.request(put).await;
+        let outcome = self.request(put_priority(&register_name(register), value, Some(expected)).into()).await;
         let ended_us = self.clients.trace.now_us();
         let (op, revision, value) = match outcome {
-            Some(Outcome::Group { group, .. }) => {
+            Some(Outcome::Changed { group: Some(group), .. }) => {
                 let acked = Acked::Group(group.name.clone(), group.revision);
                 self.clients.oracle.record_acked(acked);
                 (Op::Write { expected }, group.revision, Some(group.priority))
@@ -286,15 +297,20 @@ impl Operator {
 
 /// Assigns a version of `edge` to all agents.
 fn assign(version: u32, pace: Pace) -> Proposal {
-    Proposal::PutGroup(PutGroup {
+    Edit::PutGroup(PutGroup {
         name: "all".into(),
-        revision: None,
         selector: Some(Selector::everyone()),
-        priority: None,
-        assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
+        assign: Assign::version("edge", Some(version)),
         pace: Some(pace),
-        rendered: None,
+        ..PutGroup::default()
     })
+    .into()
+}
+
+/// Sets the priority of a group without members.
+fn put_priority(name: &str, priority: i32, revision: Option<u64>) -> Edit {
+    let selector = Selector::parse("nobody=here").ok();
+    Edit::PutGroup(PutGroup { name: name.into(), revision, selector, priority: Some(priority), ..PutGroup::default() })
 }
 
 fn register_name(register: u64) -> String {

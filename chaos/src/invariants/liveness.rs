@@ -4,7 +4,7 @@
 //! - All nodes are voters and follow one leader.
 //! - Every agent is owned by the node to which it is connected, and its record matches its state.
 //! - Every agent runs its desired configuration.
-//! - All dispatches and rollouts have finished.
+//! - All dispatches have finished, and all rollouts have settled or ended.
 //!
 //! Recovery may take a minute, so the check cannot be made at a single moment. A run continues until no problem is
 //! left. A problem that remains at the end of the recovery period is a violation. If the check is too strict, runs
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{AgentRecord, DispatchState};
+use ampora_raft::records::{AgentRecord, DispatchState, Obstacle};
 
 use crate::clients::AgentState;
 
@@ -105,9 +105,11 @@ fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
     unfinished.map(|dispatch| format!("dispatch {} is {:?}", dispatch.id, dispatch.counts))
 }
 
+/// Finds a rollout that has neither settled nor ended. One whose working agents are outnumbered waits for an operator.
 fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
-    let (group, _, candidate) = fleet.running_rollouts().next()?;
-    Some(format!("the rollout of {} to {} is unfinished: {candidate:?}", group.name, hex(&candidate.hash.0)))
+    let mut unsettled = fleet.open_rollouts().filter(|open| open.settled_at.is_none());
+    let rollout = unsettled.find(|open| open.progress.obstacle != Some(Obstacle::Outnumbered))?;
+    Some(format!("a rollout is unfinished: {rollout:?}"))
 }
 
 fn hex(hash: &[u8]) -> String {

@@ -4,6 +4,7 @@
 //! applied, messages that agents and operators receive, and the fleets at the end.
 
 mod acked_survives;
+mod all_or_nothing;
 mod bad_change_contained;
 mod bounded;
 pub mod liveness;
@@ -14,6 +15,7 @@ mod reads_linearizable;
 pub(crate) mod recovery;
 mod replicas_agree;
 mod reports_in_order;
+mod rollback_reaches_all;
 mod stages;
 mod terminal_once;
 
@@ -21,6 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub use acked_survives::Acked;
+pub use all_or_nothing::LINKED_GROUPS;
 use ampora_agents::server::AgentServer;
 use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::fleet::Fleet;
@@ -29,9 +32,8 @@ use ampora_raft::rows::Row;
 pub use bounded::Sizes;
 use parking_lot::Mutex;
 pub use reads_linearizable::{Call, Op};
-pub use stages::StageBounds;
+pub use stages::{Allowed, StageBounds};
 
-use crate::clients::AgentState;
 use crate::handle::NodeHandle;
 use crate::trace::Trace;
 
@@ -66,7 +68,8 @@ struct State {
     terminal_once: terminal_once::Check,
     reads_linearizable: reads_linearizable::Check,
     bad_change_contained: bad_change_contained::Check,
-    stage: Option<StageBounds>,
+    rollback_reaches_all: rollback_reaches_all::Check,
+    stages: stages::Check,
 }
 
 /// A row before and after an entry was applied, together with the previous state of the fleet.
@@ -109,7 +112,10 @@ impl Oracle {
             reports_in_order::on_row_changed(&changed);
             state.one_owner.on_row_changed(&changed);
             no_early_expiry::on_row_changed(&changed);
+            state.rollback_reaches_all.on_row_changed(&changed);
+            state.stages.on_row_changed(&changed, state.bad_change_contained.bad_hashes());
         }
+        all_or_nothing::check(&self.trace, &state.fleet);
     }
 
     /// Called when a node has sent bytes to an agent, while the agent's session is still current.
@@ -140,21 +146,12 @@ impl Oracle {
 
     /// Called before an operator changes which agents a staged rollout may reach.
     pub fn set_stage_bounds(&self, bounds: StageBounds) {
-        self.state.lock().stage = Some(bounds);
+        self.state.lock().stages.bounds = Some(bounds);
     }
 
     /// Called when the agent with this number has received a configuration.
     pub fn on_offered(&self, number: usize, hash: &[u8]) {
-        if let Some(stage) = self.state.lock().stage {
-            stage.on_offered(&self.trace, number, hash);
-        }
-    }
-
-    /// Checks the agents after the cluster has recovered from a staged rollout that failed.
-    pub fn check_rollback(&self, agents: &[AgentState]) {
-        if let Some(stage) = self.state.lock().stage {
-            stage.check_rollback(&self.trace, agents);
-        }
+        self.state.lock().stages.on_offered(&self.trace, number, hash);
     }
 
     /// Returns the configurations that fail on every agent.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ampora_raft::ids::{ConfigHash, NodeId};
-use ampora_raft::records::{ConfigReport, ConfigState, ConfigStatus, Description, Health};
-use ampora_time::{BootTime, WallTime};
+use ampora_raft::ids::{ConfigHash, NodeId, ReleaseId};
+use ampora_raft::records::{BadHealth, ConfigReport, ConfigState, ConfigStatus, Course, Description, Health, Trial};
+use ampora_time::{BootTime, FleetTime, WallTime};
 
 use super::*;
 
@@ -29,6 +29,7 @@ fn record() -> AgentRecord {
         capabilities: 1,
         health: Some(health(true, "")),
         config: ConfigState::default(),
+        course: Arc::default(),
         effective: None,
         components_hash: None,
         components: None,
@@ -106,7 +107,7 @@ fn cleared_failure_is_proposed_again() {
         ..AgentUpdate::default()
     };
     record.config.status = ConfigStatus::Failed;
-    record.config.reported_hash = Some(vec![1; 32]);
+    record.config.reported_hash = Some([1; 32].into());
     record.config.failed_hash = Some(ampora_raft::ids::ConfigHash([1; 32]));
     reports.add(UID, consumer(), failed(), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::MAX).is_none());
@@ -153,7 +154,7 @@ fn change_reverted_while_pending_is_not_proposed() {
 fn status_that_reverts_an_update_in_flight_is_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
     let mut applied = record;
-    applied.config.reported_hash = Some(vec![1]);
+    applied.config.reported_hash = Some([1].into());
     applied.config.status = ConfigStatus::Applied;
     reports.add(UID, consumer(), status_update(ConfigStatus::Applying), Some(&applied), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
@@ -219,9 +220,19 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
 
 #[test]
 fn a_recovery_is_urgent_only_after_an_offer() {
-    for (precedes_offer, expected) in [(true, Urgency::Immediate), (false, Urgency::State)] {
-        let mut record = record();
-        record.health = Some(Health { precedes_offer, ..health(false, "") });
+    let trial = Trial {
+        release: ReleaseId([1; 16]),
+        rollout: None,
+        way_back: None,
+        offered_at: FleetTime::ZERO,
+        was_confirmed: true,
+        bad_health: BadHealth { precedes_offer: true, ..BadHealth::default() },
+        timed_out_at: None,
+        failure: None,
+    };
+    for (trial, expected) in [(Some(trial), Urgency::Immediate), (None, Urgency::State)] {
+        let course = Arc::new(Course { trial, ..Course::default() });
+        let record = AgentRecord { health: Some(health(false, "")), course, ..record() };
         assert_eq!(urgency(&health_update(health(true, "")), Some(&record)), expected);
     }
 }

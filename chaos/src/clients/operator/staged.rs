@@ -1,85 +1,170 @@
-//! A simulated operator that rolls out a failing version in stages, and adds agents to the first stage while the
-//! rollout is paused.
+//! Simulated operators that roll out versions in stages, and tell the oracle which offers they have allowed.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ampora_raft::ids::ConfigHash;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, Rendered, RolloutCommand, SetLabels, StartRollout, SteerRollout};
-use ampora_raft::records::{Gates, Pace, Stage, StageScope, StagedPlan};
+use ampora_raft::proposal::{Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
+use ampora_raft::records::{Gates, Pace, Stage, StageScope, StageState, StagedPlan};
 use ampora_raft::selector::Selector;
 use anyhow::{Context, bail};
 use tokio::sync::oneshot;
 
-use super::{Clients, Operator, assign};
-use crate::invariants::StageBounds;
+use super::{AGENTS, Clients, Operator, Quality, assign};
+use crate::invariants::{Allowed, StageBounds};
 use crate::rng::Rng;
+use crate::world::true_wall_time;
 
-/// Number of agents in the first stage before the pause. They are too few to exceed the failure limit (the gate) of the
-/// rollout.
+/// Number of agents in the first stage before the pause. The version works on them.
 const EARLY_CANARIES: usize = 2;
 
-/// Number of agents in the first stage after the pause.
+/// Number of agents in the first stage after the pause. The version fails on half of them, which stops the rollout.
 const CANARIES: usize = 8;
 
+/// The most agents that a stage of 25 percent may reach. Agents that are reconnecting when it opens come on top of its
+/// share.
+const QUARTER_MAX: usize = AGENTS / 4 + 2;
+
+/// The time until a scheduled rollout starts.
+const SCHEDULED_IN_MS: u64 = 5_000;
+
+/// The largest error of the wall time on which the nodes agree.
+const CLOCK_ERROR_MS: u64 = 3_000;
+
+/// How long an operator leaves a rollout in a state in which it must not reach further agents.
 const PAUSE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Starts the rollout, pauses it, adds agents to its first stage and resumes it. Signals `started` once the rollout
-/// exists and fault injection may begin.
-pub(crate) async fn roll_out(clients: Clients, rng: Rng, started: oneshot::Sender<()>) -> anyhow::Result<()> {
-    let oracle = clients.oracle.clone();
-    let mut operator = Operator { clients, rng, name: "stages".to_owned(), calls: 0 };
-    let (good, settled) = operator.create_version(0, false).await.context("no good version")?;
-    let (bad, hash) = operator.create_version(0, true).await.context("no bad version")?;
-    operator.propose_retrying(assign(good, Pace::AllAtOnce)).await;
-    let mut bounds = StageBounds { hash: hash.0, settled: settled.0, covered: EARLY_CANARIES, paused_from: None };
-    oracle.set_stage_bounds(bounds);
-    operator.label(0..EARLY_CANARIES).await;
-    let request =
-        StartRollout { replaces: oracle.fleet().open_rollout("all").map(|open| open.id), ..start_request(bad, hash)? };
-    let outcome = operator.propose_retrying(Proposal::StartRollout(Box::new(request))).await;
-    let Outcome::Rollout(record) = outcome else {
-        bail!("the staged rollout did not start: {outcome:?}");
+/// Rolls out a version that fails on some agents. The first stage begins without agents, and gains more of them during a
+/// pause. Signals `ready` once fault injection may begin. Returns the hash of the version to which all must return.
+pub(crate) async fn roll_out_to_canaries(
+    clients: Clients,
+    rng: Rng,
+    ready: oneshot::Sender<()>,
+) -> anyhow::Result<ConfigHash> {
+    let mut operator = Operator { clients, rng, name: "canaries".to_owned(), calls: 0 };
+    let settled = operator.settle_fleet().await?;
+    let (version, hash) = operator.create_version(0, Quality::Fragile).await.context("no fragile version")?;
+    operator.allow(hash, Allowed::Canaries { covered: EARLY_CANARIES, paused_from: None });
+    let plan = StagedPlan {
+        gates: Gates { min_agents: 0, ..Gates::default() },
+        ..two_stages(StageScope::Selector(Selector::parse("canary")?), 0)
     };
-    started.send(()).ok();
-    while oracle.fleet().rollout(record.id).is_some_and(|record| record.stages.is_empty()) {
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
+    let rollout = operator.start(version, plan).await?;
+    operator.until_first_stage(rollout, |_| true).await;
+    tokio::time::sleep(PAUSE / 2).await;
+    operator.label(0..EARLY_CANARIES).await;
+    ready.send(()).ok();
 
-    let steer = |to| Proposal::SteerRollout(SteerRollout { rollout: record.id, to });
-    operator.propose_retrying(steer(RolloutCommand::Pause)).await;
-    (bounds.covered, bounds.paused_from) = (CANARIES, Some(EARLY_CANARIES));
-    oracle.set_stage_bounds(bounds);
+    operator.steer(rollout, RolloutCommand::Pause).await;
+    operator.allow(hash, Allowed::Canaries { covered: CANARIES, paused_from: Some(EARLY_CANARIES) });
     operator.label(EARLY_CANARIES..CANARIES).await;
     tokio::time::sleep(PAUSE).await;
-    bounds.paused_from = None;
-    oracle.set_stage_bounds(bounds);
-    operator.propose_retrying(steer(RolloutCommand::Resume)).await;
+    operator.allow(hash, Allowed::Canaries { covered: CANARIES, paused_from: None });
+    operator.steer(rollout, RolloutCommand::Resume).await;
+    Ok(settled)
+}
+
+/// Assigns the settled version, and then the quarantined one again.
+pub(crate) async fn assign_quarantined(clients: Clients, rng: Rng) -> anyhow::Result<()> {
+    let mut operator = Operator { clients, rng, name: "quarantine".to_owned(), calls: 0 };
+    let fleet = operator.clients.oracle.fleet();
+    let group = fleet.group("all").context("no group")?;
+    let quarantined = &fleet.assigned_quarantine(group).context("no quarantine")?.release;
+    operator.allow(quarantined.hash, Allowed::Quarantined);
+    for release in group.settled.iter().chain([quarantined]) {
+        operator.propose_retrying(assign(release.version, Pace::AllAtOnce)).await;
+    }
+    tokio::time::sleep(PAUSE / 2).await;
     Ok(())
 }
 
-fn start_request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout> {
-    let scopes = [StageScope::Selector(Selector::parse("canary")?), StageScope::Percent(100)];
-    let plan = StagedPlan {
-        stages: scopes.map(|scope| Stage { name: None, scope, soak_seconds: 0, is_manual: false }).into(),
-        gates: Gates { min_agents: 0, ..Gates::default() },
-        ..StagedPlan::default()
-    };
-    Ok(StartRollout {
-        group: "all".into(),
-        configuration: "edge".into(),
-        version: Some(version),
-        rendered: Rendered { hashes: Some((hash, hash)), ..Rendered::default() },
-        plan: Some(Arc::new(plan)),
-        held_until: None,
-        replaces: None,
-    })
+/// Schedules a good version for a quarter of the agents, and advances it to all. Signals `ready` once fault injection
+/// may begin. Returns the hash of the version.
+pub(crate) async fn roll_out_by_percent(
+    clients: Clients,
+    rng: Rng,
+    ready: oneshot::Sender<()>,
+) -> anyhow::Result<ConfigHash> {
+    let mut operator = Operator { clients, rng, name: "percent".to_owned(), calls: 0 };
+    operator.settle_fleet().await?;
+    let (version, hash) = operator.create_version(u64::MAX, Quality::Good).await.context("no good version")?;
+    let trace = operator.clients.trace.clone();
+    let from_us = trace.now_us() + (SCHEDULED_IN_MS - CLOCK_ERROR_MS) * 1_000;
+    operator.allow(hash, Allowed::Share { agents: QUARTER_MAX, from_us });
+    let start_at = Some(true_wall_time(&trace) + SCHEDULED_IN_MS);
+    let rollout = operator.start(version, StagedPlan { start_at, ..two_stages(StageScope::Percent(25), 2) }).await?;
+    // Faults begin once the canaries have answered, because other agents may take the place of one that is cut off.
+    operator.until_first_stage(rollout, |state| state != StageState::Running).await;
+    ready.send(()).ok();
+
+    operator.until_first_stage(rollout, |state| state == StageState::Waiting).await;
+    tokio::time::sleep(PAUSE).await;
+    operator.allow(hash, Allowed::Share { agents: AGENTS, from_us });
+    operator.steer(rollout, RolloutCommand::Advance { stage: Some(0) }).await;
+    Ok(hash)
+}
+
+/// Returns a plan whose first stage waits for an operator, and whose second stage covers all agents.
+fn two_stages(scope: StageScope, soak_seconds: u32) -> StagedPlan {
+    let first = Stage { name: None, scope, soak_seconds, is_manual: true };
+    let rest = Stage { name: None, scope: StageScope::Percent(100), soak_seconds: 0, is_manual: false };
+    StagedPlan { stages: vec![first, rest], ..StagedPlan::default() }
 }
 
 impl Operator {
+    /// Makes all agents healthy, and has them run a new version. Returns its hash.
+    async fn settle_fleet(&mut self) -> anyhow::Result<ConfigHash> {
+        self.clients.must_heal.store(true, Ordering::Relaxed);
+        let (version, hash) = self.create_version(0, Quality::Good).await.context("no good version")?;
+        self.propose_retrying(assign(version, Pace::AllAtOnce)).await;
+        self.until(|fleet| {
+            let works = fleet.agents(None).filter(|agent| agent.runs(hash) && !agent.is_unhealthy());
+            works.filter(|agent| fleet.session_valid(agent)).count() >= AGENTS
+        })
+        .await;
+        Ok(hash)
+    }
+
+    fn allow(&self, hash: ConfigHash, allowed: Allowed) {
+        self.clients.oracle.set_stage_bounds(StageBounds { hash: hash.0, allowed });
+    }
+
+    /// Starts a rollout in place of the open one.
+    async fn start(&mut self, version: u32, plan: StagedPlan) -> anyhow::Result<RolloutId> {
+        let put = Edit::PutGroup(PutGroup {
+            name: "all".into(),
+            assign: Assign::version("edge", Some(version)),
+            start: Some(Start { plan: Some(Arc::new(plan)) }),
+            ..PutGroup::default()
+        });
+        let replaces = self.clients.oracle.fleet().open_rollouts().map(|open| open.id).collect();
+        match self.propose_retrying(Change { replaces, ..put.into() }.into()).await {
+            Outcome::Changed { rollout: Some(rollout), .. } => Ok(rollout),
+            outcome => bail!("the staged rollout did not start: {outcome:?}"),
+        }
+    }
+
+    async fn steer(&mut self, rollout: RolloutId, command: RolloutCommand) {
+        self.propose_retrying(Edit::Steer { rollout, command }.into()).await;
+    }
+
+    async fn until(&self, condition: impl Fn(&Fleet) -> bool) {
+        while !condition(&self.clients.oracle.fleet()) {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Waits until the first stage has been opened, and its state meets a condition.
+    async fn until_first_stage(&self, id: RolloutId, condition: impl Fn(StageState) -> bool) {
+        self.until(|fleet| fleet.rollout(id).and_then(|it| it.stages.first()).is_some_and(|it| condition(it.state)))
+            .await;
+    }
+
     /// Repeats a request with one idempotency key until there is a response.
     async fn propose_retrying(&mut self, proposal: Proposal) -> Outcome {
         let origin = self.origin();
@@ -97,7 +182,7 @@ impl Operator {
         for number in numbers {
             let agent = self.clients.agents.lock()[number].uid;
             let labels = vec![("canary".into(), "yes".into())];
-            self.propose_retrying(Proposal::SetLabels(SetLabels { agent, labels })).await;
+            self.propose_retrying(Edit::SetLabels(SetLabels { agent, labels }).into()).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use ampora_raft::consensus::{ConsensusConfig, EffectSink, LogLimits, ProposeErro
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, TrimAudit};
+use ampora_raft::proposal::{Edit, Proposal, PutGroup, TrimAudit};
 use ampora_raft::selector::Selector;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
@@ -67,19 +67,16 @@ async fn start(kv: &CrashKv, wall_time: WallTime) -> Consensus {
 
 /// Changes a group as an operator.
 async fn change_group(consensus: &Consensus, priority: i32) {
-    let put = Proposal::PutGroup(PutGroup {
+    let put = Edit::PutGroup(PutGroup {
         name: "edge".into(),
-        revision: None,
         selector: Some(Selector::everyone()),
         priority: Some(priority),
-        assign: Assign::Nothing,
-        pace: None,
-        rendered: None,
+        ..PutGroup::default()
     });
     let origin = origin::of_node(NODE);
-    let committed = consensus.submit(origin, put.by_operator("".into())).await;
+    let committed = consensus.submit(origin, Proposal::from(put).by_operator("".into())).await;
     let outcome = committed.unwrap().outcome;
-    assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
+    assert!(matches!(outcome, Outcome::Changed { .. }), "{outcome:?}");
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {

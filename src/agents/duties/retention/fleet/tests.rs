@@ -10,8 +10,8 @@ use ampora_raft::fleet::limits::{DISPATCH_KEPT_MS, KEY_KEPT_MS, VERSIONS_KEPT};
 use ampora_raft::ids::{ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
 use ampora_raft::proposal::{
-    CreateDispatch, CreateVersion, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode, SessionOp,
-    SetLabels, StageBody,
+    CreateDispatch, CreateVersion, Edit, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode,
+    SessionOp, SetLabels, StageBody,
 };
 use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Synopsis, Target, Transport};
 use ampora_time::{FleetTime, WallTime};
@@ -199,7 +199,7 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
         fixture.connect(n);
     }
     let label = ("team".into(), "core".into());
-    fixture.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: vec![label] }));
+    fixture.apply(Edit::SetLabels(SetLabels { agent: uid(1), labels: vec![label] }).into());
     fixture.disconnect(1);
     // The duty has been running for a while when the node dies. Registering again ends its sessions.
     fixture.run_for(HOUR_MS, MINUTE_MS);
