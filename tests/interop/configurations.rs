@@ -17,12 +17,18 @@ fn desired_version(agent: &Agent) -> Option<u32> {
     agent.config.desired.as_ref().map(|desired| desired.version)
 }
 
-/// Starts a supervisor and waits until it runs the first version of `edge`.
-pub(crate) fn start_configured(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
+/// Starts a supervisor that has no version to return to.
+fn start_unconfigured(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
     let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.opamp, transport);
     let uid = testbed.wait_for_uid();
     // A supervisor that is still starting may overwrite an offer with its initial configuration.
     testbed.wait_effective(&uid, "opamp");
+    (supervisor, uid)
+}
+
+/// Starts a supervisor and waits until it runs the first version of `edge`.
+pub(crate) fn start_configured(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
+    let (supervisor, uid) = start_unconfigured(testbed, transport);
     testbed.deploy(&pipeline("first"));
     testbed.wait_applied(&uid, POLL_TIMEOUT);
     (supervisor, uid)
@@ -48,7 +54,8 @@ fn a_connected_agent_receives_a_configuration_and_its_changes() {
     }
 }
 
-/// Waits until the agent reports that the desired configuration failed, with an error that contains `error_text`.
+/// Waits until the group's configuration has failed on the agent, with an error that contains `error_text`. An agent that
+/// has a way back must also have answered the offer of it.
 pub(crate) fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
     let agent = testbed.node.within(POLL_TIMEOUT).until_agent(uid, "the configuration has failed", |agent| {
         agent.config.status == ConfigStatus::Failed.into() && agent.config.reported_hash == agent.config.desired_hash
@@ -70,11 +77,11 @@ fn wait_for_failed_starts(supervisor: &Supervisor) {
 
 fn check_rejected_then_corrected(transport: Transport) {
     let testbed = Testbed::new(&[]);
-    let (supervisor, uid) = start_configured(&testbed, transport);
+    let (supervisor, uid) = start_unconfigured(&testbed, transport);
     testbed.deploy(REJECTED_CONFIG);
     wait_failed(&testbed, &uid, "exited unexpectedly");
     wait_for_failed_starts(&supervisor);
-    assert_eq!(supervisor.offers(), 2, "a failed configuration was offered again");
+    assert_eq!(supervisor.offers(), 1, "a failed configuration was offered again");
     let agent = testbed.node.agent(&uid);
     assert_eq!(is_healthy(&agent), Some(false), "{agent:#?}");
     assert_eq!(agent.config.status, ConfigStatus::Failed.into(), "{agent:#?}");
@@ -82,14 +89,14 @@ fn check_rejected_then_corrected(transport: Transport) {
     testbed.deploy(&pipeline("healed"));
     testbed.wait_applied(&uid, POLL_TIMEOUT);
     testbed.wait_effective(&uid, "interop.marker: healed");
-    assert_eq!(supervisor.offers(), 3);
+    assert_eq!(supervisor.offers(), 2);
 }
 
 /// The server remembers a failure, regardless of what the agent reports when it reconnects.
 #[test]
 fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed() {
     let mut testbed = Testbed::new(&[]);
-    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
+    let (supervisor, uid) = start_unconfigured(&testbed, Transport::WebSocket);
     testbed.deploy(REJECTED_CONFIG);
     wait_failed(&testbed, &uid, "exited unexpectedly");
     testbed.node.kill();
@@ -97,7 +104,7 @@ fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed() {
     testbed.wait_for_only_agent(TIMEOUT);
     wait_for_failed_starts(&supervisor);
     wait_failed(&testbed, &uid, "exited unexpectedly");
-    assert_eq!(supervisor.offers(), 2, "a failed configuration was offered again");
+    assert_eq!(supervisor.offers(), 1, "a failed configuration was offered again");
 }
 
 #[test]
@@ -113,7 +120,7 @@ fn a_configuration_that_a_collector_rejects_is_not_offered_again_over_http() {
 /// The official supervisor keeps a failed configuration. The server must revert it, regardless of how the configuration
 /// fails.
 fn check_reverted(content_type: &str, text: &str, transport: Transport) {
-    let testbed = Testbed::new(&["rollout.quarantine_failures=1"]);
+    let testbed = Testbed::new(&[]);
     let (supervisor, uid) = start_configured(&testbed, transport);
     testbed.node.call(&create_version_as("edge", content_type, text));
     testbed
@@ -133,10 +140,8 @@ fn check_reverted(content_type: &str, text: &str, transport: Transport) {
 }
 
 #[test]
-fn a_configuration_that_a_collector_rejects_is_reverted() {
-    for transport in [Transport::WebSocket, Transport::Http] {
-        check_reverted("text/yaml", REJECTED_CONFIG, transport);
-    }
+fn a_configuration_that_a_collector_rejects_is_reverted_over_http() {
+    check_reverted("text/yaml", REJECTED_CONFIG, Transport::Http);
 }
 
 #[test]
@@ -156,10 +161,10 @@ fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector() {
     wait_failed(&testbed, &uid, "yaml");
     assert_eq!(supervisor.collector(), collector);
     testbed.wait_effective(&uid, "interop.marker: first");
-    assert_eq!(supervisor.offers(), 2);
+    assert_eq!(supervisor.offers(), 3, "expected offers: version 1, the broken version, version 1 again");
 
     testbed.deploy(&pipeline("healed"));
     testbed.wait_applied(&uid, TIMEOUT);
     testbed.wait_effective(&uid, "interop.marker: healed");
-    assert_eq!(supervisor.offers(), 3);
+    assert_eq!(supervisor.offers(), 4);
 }

@@ -63,10 +63,10 @@ fn check_configuration(library: Library, transport: Transport) {
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         });
     }
-    assert_eq!(agent.offers(), 3, "a failed configuration was offered again");
+    assert_eq!(agent.offers(), 4, "only the way back follows a failed configuration");
     testbed.deploy(&pipeline("healed"));
     agent.wait_applied(&testbed, &uid, "healed");
-    assert_eq!(agent.offers(), 4);
+    assert_eq!(agent.offers(), 5);
 
     agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);

@@ -11,6 +11,7 @@
 mod adoption;
 mod all_at_once;
 mod bridge;
+mod canaries;
 mod clients;
 mod collector_files;
 mod configurations;

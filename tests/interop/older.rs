@@ -29,7 +29,7 @@ fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     testbed.deploy(&pipeline("healed"));
     testbed.wait_effective(uid, "interop.marker: healed");
     testbed.wait_applied(uid, POLL_TIMEOUT);
-    assert_eq!(supervisor.offers(), 3);
+    assert_eq!(supervisor.offers(), 4, "expected offers: two good versions, the broken one, and the way back");
 
     let collector = supervisor.collector();
     deliver(&testbed, &restart(one_agent(uid)), uid, POLL_TIMEOUT);

@@ -33,15 +33,16 @@ fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
         let config = &agent.config;
         config.status == ConfigStatus::Failed.into()
             && config.why == ConfigCondition::Failed.into()
-            && config.reported_hash != config.desired_hash
+            && config.reported_hash == config.desired_hash
             && is_healthy(agent) == Some(true)
     };
     let agent = testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has reverted the version", has_reverted);
     assert!(agent.config.error.contains("exited unexpectedly"), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
-    assert_eq!(supervisor.offers(), offers + 1);
-    let group = testbed.node.group("everyone");
-    assert_eq!((group.confirmed, group.failed), (0, 1), "{group:#?}");
+    testbed.node.until_group("everyone", "the failure is counted", |group| (group.confirmed, group.failed) == (0, 1));
+    assert_eq!(agent.config.desired.unwrap().version, 1);
+    // The server also offers the way back, unless the supervisor reports its own return first.
+    assert!((1..=2).contains(&(supervisor.offers() - offers)));
 }
 
 /// Newer collectors report their original configuration file in addition to the effective configuration. Secrets must
