@@ -1,5 +1,6 @@
 //! Tests of rollouts with the real program, hundreds of simulated agents, and configurations that fail.
 
+mod changes;
 mod fleet;
 mod reports;
 mod stages;
@@ -149,8 +150,9 @@ fn the_first_batch_of_a_small_group_is_one_agent() {
     let fleet = Fleet::start_configured(6, Profile::Refusing, &[]);
     fleet.create_version(BAD_CONFIG);
     fleet.assign(Some(Pace::SlowStart));
-    fleet.until("one agent rejects the version", |group| group.failed == 1);
-    std::thread::sleep(OBSERVATION_TIME);
+    fleet.until("one failure has rolled the version back", |group| {
+        (quarantined(group), group.failed, group.confirmed) == (Some(2), 1, 6) && group.rollout.is_none()
+    });
     assert_eq!(fleet.bad_offers(), 1);
     let good = fleet.create_version("good: 3\n");
     fleet.assign(None);
@@ -163,7 +165,7 @@ fn the_first_batch_of_a_small_group_is_one_agent() {
 fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agents_fail() {
     let fleet = Fleet::start_configured(1, Profile::Refusing, &["rollout.confirm_timeout_seconds=1"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
+    fleet.assign(Some(Pace::AllAtOnce));
     fleet.until("the rollout has ended", |group| quarantined(group) == Some(2) && group.rollout.is_none());
 }
 

@@ -1,6 +1,5 @@
 //! Tests what becomes of the reports of agents: their kind, their errors and their effective configurations.
 
-use ampora_proto::wire::{AgentToServer, RemoteConfigStatus, RemoteConfigStatuses};
 use ampora_rest::agents::{AgentListQuery, ConfigCondition};
 use ampora_rest::groups::{Pace, PutGroup};
 use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
@@ -72,12 +71,7 @@ fn a_password_in_the_texts_of_an_agent_does_not_reach_the_audit() {
     let mut agent = Agent::connected("edge", node.opamp_addr);
     start_slowly(&node);
     agent.wait_for_offers(1);
-    let status = RemoteConfigStatus {
-        last_remote_config_hash: agent.offers[0].config_hash.clone(),
-        status: RemoteConfigStatuses::Failed.into(),
-        error_message: ERROR.to_owned(),
-    };
-    agent.exchange(AgentToServer { remote_config_status: Some(status), ..AgentToServer::default() });
+    agent.fail(ERROR);
     let audit = format!("{:?}", eventually("the quarantine", || node.audit_of("group.quarantine").pop()));
     assert!(audit.contains("cannot connect") && !audit.contains("hunter2"), "{audit}");
 }

@@ -310,10 +310,12 @@ fn c_131_rollback() {
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Applied);
+        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
         let second = server.assign_yaml(&agent.label, "second: [broken]\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&second, Applying);
         agent.report(&second, Failed);
+        assert_eq!(agent.offer().config_hash, first, "{via:?}: the way back is offered");
         agent.report(&first, Applied);
         let before = agent.offers_seen;
         for _ in 0..5 {

@@ -203,6 +203,16 @@ impl Agent {
         self.report(AgentToServer { agent_description: None, health: None, ..self.full_state() });
     }
 
+    /// Reports that the last offered configuration has failed with this error.
+    pub fn fail(&mut self, error: &str) {
+        let status = RemoteConfigStatus {
+            last_remote_config_hash: self.offers.last().unwrap().config_hash.clone(),
+            status: RemoteConfigStatuses::Failed.into(),
+            error_message: error.to_owned(),
+        };
+        self.report(AgentToServer { remote_config_status: Some(status), ..AgentToServer::default() });
+    }
+
     /// Sends a disconnect message, and ignores the reply.
     pub fn leave(&mut self) {
         self.exchange(AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..AgentToServer::default() });
