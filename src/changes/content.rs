@@ -10,7 +10,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::tasks::heavy;
 use ampora_collector::destinations::{self, Destinations};
 use ampora_collector::{bridge, variables};
-use ampora_proto::config::{File, Files};
+use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
 use ampora_raft::records::{ConfigKind, Release};
@@ -19,10 +19,10 @@ use ampora_rest::configurations::DiffOmission;
 use ampora_rollouts::impact::{AgentImpact, Impact, Switch};
 use ampora_view::redact;
 
-use crate::Bodies;
 use crate::diff::{DiffLimits, compare};
 use crate::members::visit_members;
 use crate::versions::read_files;
+use crate::{Bodies, hidden};
 
 /// The maximum size of the files that are read, parsed or compared for one change. Each such use counts.
 const EXAMINED_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -44,7 +44,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// `new_files` holds the versions that are not stored yet. No diff shows the value of a variable. With `hides_values`,
 /// the result does not even depend on such a value, or on a secret in the files.
-pub async fn describe(
+pub(crate) async fn describe(
     bodies: &dyn Bodies,
     before: &Fleet,
     after: &Fleet,
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
             None => read_files(self.bodies, hash).await.ok(),
         };
         if let Some(plain) = files.take_if(|_| self.hides_values) {
-            files = heavy(move || redacted(&plain)).await.ok().flatten();
+            files = hidden::files(plain).await.ok();
         }
         if files.is_none() {
             self.notes.insert(format!("the files of {} cannot be read, so they are not compared", label(release)));
@@ -280,11 +280,6 @@ impl<'a> Reader<'a> {
 
 fn label(release: &Release) -> String {
     format!("{}@{}", release.reference.configuration, release.reference.version)
-}
-
-fn redacted(files: &Files) -> Option<Files> {
-    let files = files.iter().map(|file| File { body: redact::body(&file.body).into(), ..file.clone() });
-    Files::new(files.collect()).ok()
 }
 
 /// Returns the names of the collectors in a bridge's effective configuration that it may delete; `None` if the

@@ -9,7 +9,9 @@ use crate::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;
+mod content;
 mod kinds;
+mod plans;
 mod variables;
 
 async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {
@@ -28,6 +30,7 @@ async fn group_has_all_fields_and_current_counts() {
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
     app.report_config(agents[2], hash, ConfigStatus::Applying, "");
+    app.plan_rollouts();
     let response = app.get("/groups/prod").await;
     let group = response.ok(200);
     let reference = json!({"name": "edge", "version": 1, "hash": hash});
@@ -39,6 +42,8 @@ async fn group_has_all_fields_and_current_counts() {
         "priority": 10,
         "configuration": reference,
         "pace": "all-at-once",
+        "plan": null,
+        "latest_rollout": rollouts["items"][0]["id"],
         "revision": group["revision"],
         "settled": reference,
         "next": null,
@@ -108,7 +113,7 @@ async fn selector_on_reported_labels_causes_a_warning() {
     }
     let found_warnings = warnings("env=prod").await;
     let text = found_warnings[0].as_str().unwrap();
-    assert!(text.contains("token bare decide") && text.contains("server.KEY"), "{text}");
+    assert!(text.contains("token bare can join") && text.contains("server.KEY"), "{text}");
     for path in ["/groups/prod", "/groups/prod/preview"] {
         let for_viewer = app.get(path).await.ok(200)["warnings"].to_string();
         assert!(for_viewer.contains("server.KEY") && !for_viewer.contains("bare"), "{for_viewer}");
