@@ -132,6 +132,7 @@ NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
 	tests/interop/build.sh collector-common
 	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+	cargo test --workspace --locked --lib -- gate::study::nightly::
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)

@@ -62,8 +62,9 @@ impl Hour {
     /// Records the means of the `elapsed_ms` before `point.at`.
     pub(crate) fn record(&mut self, point: &AgentPoint, elapsed_ms: u64) {
         let minute = point.at.as_ms() / MINUTE_MS;
+        let minute = if minute + 1 == self.minute { self.minute } else { minute };
         let at_most_all = |minutes: u64| usize::try_from(minutes).map_or(MINUTES, |minutes| minutes.min(MINUTES));
-        // If the node's clock was set back, the recorded minutes no longer have a place.
+        // If the node's clock was set back further, the recorded minutes no longer have a place.
         let shift = at_most_all(minute.checked_sub(self.minute).unwrap_or(u64::MAX));
         let spanned = at_most_all(minute - (point.at - elapsed_ms).as_ms() / MINUTE_MS).min(shift).max(1);
         self.covered_ms = elapsed_ms.saturating_add(if shift == 0 { self.covered_ms } else { 0 });

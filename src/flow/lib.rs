@@ -17,6 +17,8 @@ mod sample;
 mod series;
 mod signal;
 mod sums;
+#[cfg(test)]
+mod testing;
 mod track;
 
 pub use self::{

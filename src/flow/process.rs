@@ -53,6 +53,14 @@ impl Process {
         INTERVALS.min(self.seen as usize)
     }
 
+    /// Returns the time between exports. A shutdown cuts one interval short, and a missed export makes one long.
+    pub(crate) fn usual_length_ms(&self) -> Option<u64> {
+        let mut lengths_ms = self.lengths_ms;
+        let known = &mut lengths_ms[..self.intervals()];
+        known.sort_unstable();
+        known.get(1).copied()
+    }
+
     pub(crate) fn of(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &Component> {
         self.components.iter().filter(move |component| component.kind == kind && component.signal == signal)
     }

@@ -122,3 +122,6 @@ fn tier(since: WallTime, now: WallTime) -> usize {
     let reaches = |(width, slots): &(u64, usize)| now.ms_since(since) < width * *slots as u64 * MINUTE_MS;
     TIERS.iter().position(reaches).unwrap_or(TIERS.len() - 1)
 }
+
+#[cfg(test)]
+mod tests;

@@ -149,3 +149,6 @@ fn admitted<T>(known: &BTreeMap<Arc<str>, T>, destination: &Arc<str>, limit: usi
         OTHER_DESTINATIONS.into()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -93,10 +93,7 @@ impl Track {
         if !self.process.advance(&sample.readings, elapsed_ms) {
             return None;
         }
-        // A single interval may have been cut short by a shutdown.
-        if self.process.intervals() > 1 {
-            self.interval_ms = self.process.lengths_ms[0].max(self.process.lengths_ms[1]);
-        }
+        self.interval_ms = self.process.usual_length_ms().unwrap_or(self.interval_ms);
         let delta = Window::latest(&self.process).delta();
         let point = AgentPoint {
             at: now,
@@ -210,3 +207,6 @@ impl Track {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

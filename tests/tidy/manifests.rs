@@ -16,6 +16,7 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
         &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
         "the tests of `storage` use the kit, so it must not depend on the server",
     ),
+    ("src/flow", &["ampora-base", "ampora-raft", "ampora-rest", "tokio"], "the rules of the data flow are pure"),
     ("src/rest", &["ampora*"], "a client must not need the crates of the server"),
     ("src/api", &["ampora-agents"], "handlers reach agents only through the backend"),
     ("src/cli", &["ampora-agents", "ampora-api", "ampora-live"], "commands reach a node only through `rest`"),

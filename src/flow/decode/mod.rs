@@ -3,6 +3,8 @@
 mod logs;
 mod metrics;
 mod otlp;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 

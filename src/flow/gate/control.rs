@@ -37,10 +37,10 @@ impl<'a> Control<'a> {
         (shares.len() > 1).then(|| shares[(shares.len() - 1) / 2])
     }
 
-    /// Returns whether half of the agents that reported before the offer are late too, by half an interval or more.
+    /// Returns whether half of the agents that reported before the offer have missed an export recently.
     pub(super) fn stopped_reporting(self) -> bool {
         let reported = || self.0.iter().filter(|agent| agent.past.is_some());
-        let late = reported().filter(|agent| agent.age_ms.is_none_or(|ms| ms / 3 > agent.interval_ms / 2)).count();
+        let late = reported().filter(|agent| agent.has_missed_an_export()).count();
         late > 0 && late * 2 >= reported().count()
     }
 

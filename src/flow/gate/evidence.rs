@@ -65,6 +65,11 @@ impl Evidence {
         self.age_ms.is_some_and(|age_ms| age_ms < overdue_ms(self.interval_ms))
     }
 
+    pub(super) fn has_missed_an_export(&self) -> bool {
+        let lengths_ms = &self.process.lengths_ms[..self.process.intervals()];
+        lengths_ms.iter().chain(&self.age_ms).any(|gap_ms| gap_ms / 3 > self.interval_ms / 2)
+    }
+
     /// Returns whether a new owner may still be waiting for the agent's next export.
     pub(super) fn is_awaited(&self) -> bool {
         self.age_ms.is_none() && self.taken_over_ms.is_some_and(|ms| ms < overdue_ms(self.interval_ms))

@@ -60,11 +60,15 @@ impl Case<'_> {
     pub(super) fn finding(&self) -> Finding {
         let is_complete = self.intervals == INTERVALS && self.evidence.uptime_ms >= RECONNECT_MS;
         let (latest, before) = (self.loss(0, LOSING_PERCENT), self.loss(1, LOSING_PERCENT));
+        // Without later traffic, nothing contradicts a loss.
+        let last_busy = (0..self.intervals).find(|interval| self.had_traffic(*interval));
+        let lingering = last_busy.and_then(|interval| self.process().loss(self.signal, interval, LOSING_PERCENT));
         match (latest, before, self.silence()) {
             (Some(loss), Some(_), _) => Finding::Loses(loss),
             (Some(loss), None, _) => Finding::Suspect(loss),
             (None, _, Some(loss)) if is_complete => Finding::Loses(loss),
             (None, _, Some(loss)) if self.intervals > 1 => Finding::Suspect(loss),
+            _ if let Some(loss) = lingering => Finding::Suspect(loss),
             _ if self.had_traffic(1) => Finding::Delivers,
             (None, Some(loss), _) => Finding::Suspect(loss),
             _ if self.had_traffic(0) && self.evidence.uptime_ms < PATIENCE_MS => Finding::Waiting,
@@ -115,10 +119,16 @@ impl Case<'_> {
         Some(exporter.items as f64 / past.items(Kind::Receiver, self.signal) as f64)
     }
 
+    fn was_steady(&self) -> bool {
+        self.past().is_some_and(|past| past.of_kind(Kind::Receiver, self.signal).any(|receiver| receiver.steady))
+    }
+
     /// Finds a queue that grows under steady traffic. Under bursts, a growing queue is doing its job.
     fn backlog(&self, interval: usize) -> Option<Loss> {
-        self.past().filter(|past| past.of_kind(Kind::Receiver, self.signal).any(|receiver| receiver.steady))?;
         let [later, earlier] = [interval, interval + 1].map(|i| self.process().counts(self.signal, i).accepted);
+        if !self.was_steady() || later.abs_diff(earlier) > later / 4 {
+            return None;
+        }
         let behind = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
             let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
             let share =
@@ -129,21 +139,22 @@ impl Case<'_> {
         behind.map(|exporter| Loss::at(exporter, Cause::Backlog))
     }
 
-    /// Finds that less than half of the expected items were sent, by all exporters together.
+    /// Finds that all exporters together have handled less than half of the expected items.
     fn shortfall(&self, interval: usize) -> Option<Loss> {
         let (process, share) = (self.process(), self.expected_share());
         let [later, earlier] = [interval, interval + 1].map(|i| process.counts(self.signal, i));
         let waiting = process.of(Kind::Exporter, self.signal).find(|exporter| exporter.steps[interval].queue > 0);
-        // Processors count at once. If they explain the gap and nothing is queued, no delay needs to be allowed for.
+        // Processors count at once. If they explain the gap and no burst is queued, there is no delay to allow for.
         let explained = later.filtered > 0 && (later.filtered + later.sent) as f64 >= later.accepted as f64 * 0.9;
-        let filtered = explained && waiting.is_none() && falls_short(later.sent, later.accepted, share, 0.5);
-        if !filtered && !falls_short(later.sent + earlier.sent, earlier.accepted, share, 0.5) {
+        let is_drained = waiting.is_none() || self.was_steady();
+        let filtered = explained && is_drained && falls_short(later.exported(), later.accepted, share, 0.5);
+        if !filtered && !falls_short(later.exported() + earlier.exported(), earlier.accepted, share, 0.5) {
             return None;
         }
         let both = interval..interval + 2;
         let filter = process.of(Kind::Processor, self.signal).max_by_key(|processor| processor.items(both.clone()).1);
         let filter = filter.filter(|filter| filtered || filter.items(both).1 * 2 >= earlier.accepted);
-        match (waiting, filter) {
+        match (waiting.filter(|_| !filtered), filter) {
             // A queue that drains after a burst has lost nothing.
             (Some(exporter), _) if exporter.steps[interval].queue < exporter.steps[interval + 1].queue => None,
             (_, Some(filter)) => Some(Loss::at(filter, Cause::Filtered)),
@@ -159,11 +170,12 @@ impl Case<'_> {
         let total_share = self.past()?.share(self.signal)?;
         let [later, earlier] = [interval, interval + 1].map(|i| self.process().counts(self.signal, i));
         let starved = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
+            let (sent, failed) = exporter.items(interval..interval + 2);
             self.past_share_of(&exporter.id).is_some_and(|share| {
                 (COPY_SHARE..=total_share - 0.5).contains(&share)
                     && exporter.steps[interval].queue == 0
-                    && falls_short(exporter.items(interval..interval + 2).0, earlier.accepted, share * self.kept, 0.5)
-                    && falls_short(later.sent, later.accepted, (total_share - share / 2.0) * self.kept, 1.0)
+                    && falls_short(sent + failed, earlier.accepted, share * self.kept, 0.5)
+                    && falls_short(later.exported(), later.accepted, (total_share - share / 2.0) * self.kept, 1.0)
             })
         });
         starved.map(|exporter| Loss::at(exporter, Cause::Missing))

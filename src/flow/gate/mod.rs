@@ -6,6 +6,12 @@ mod control;
 mod evidence;
 mod finding;
 mod judgment;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod study;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,142 @@
+//! Tests of decoding, with requests of real collectors and with bad ones.
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{otlp::*, *};
+use crate::{
+    Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample, Signal,
+    testing::{self, encoded_bytes, reading, real},
+};
+
+fn bytes(message: &impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+fn request(items: Vec<Bytes>) -> Bytes {
+    let resource = Parent { children: vec![bytes(&Parent { children: items })] };
+    bytes(&Request { resources: vec![bytes(&resource)] })
+}
+
+fn text(text: &str) -> AnyValue {
+    AnyValue { string_value: Bytes::copy_from_slice(text.as_bytes()), int_value: None }
+}
+
+fn attribute(key: &'static str, value: AnyValue) -> Bytes {
+    bytes(&KeyValue { key: key.into(), value: Some(value) })
+}
+
+fn sum(name: &str, value: f64, attributes: &[(&'static str, &str)]) -> Bytes {
+    let point = NumberDataPoint {
+        start_time_unix_nano: 1_000_000,
+        time_unix_nano: 2_000_000,
+        as_double: Some(value),
+        as_int: None,
+        attributes: attributes.iter().map(|(key, value)| attribute(key, text(value))).collect(),
+    };
+    let points = Points { data_points: vec![bytes(&point)], aggregation_temporality: 2 };
+    bytes(&Metric { name: format!("otelcol_{name}").into(), gauge: None, sum: Some(bytes(&points)) })
+}
+
+fn readings(metrics: Vec<Bytes>) -> Vec<Reading> {
+    decode_metrics(request(metrics)).unwrap().map(|sample| sample.readings).unwrap_or_default()
+}
+
+fn of(sample: &Sample, kind: Kind) -> Vec<(&str, u64, u64)> {
+    let readings = sample.readings.iter().filter(|reading| reading.kind == kind);
+    readings.map(|reading| (&*reading.id, reading.passed, reading.dropped)).collect()
+}
+
+#[test]
+fn a_collector_with_three_pipelines_becomes_a_small_sample() {
+    let sample = real("three-pipelines");
+    assert_eq!(of(&sample, Kind::Receiver), [("otlp", 600, 0); 3]);
+    assert_eq!(of(&sample, Kind::Processor), [("memory_limiter", 600, 0); 3]);
+    assert_eq!(of(&sample, Kind::Exporter), [("otlp_http/out", 600, 0); 3]);
+    let exporter = sample.readings.last().unwrap();
+    assert_eq!((exporter.destination.as_deref(), exporter.queue_capacity), (Some("127.0.0.1:6668"), 1000));
+    assert_eq!((sample.at.ms_since(sample.start), sample.memory_bytes), (120_004, Some(52_711_424)));
+    assert_eq!(sample.cpu_ms, Some(830));
+    assert!(encoded_bytes(&sample) < 300);
+}
+
+#[test]
+fn version_0_149_is_understood() {
+    let sample = real("v149");
+    assert_eq!(of(&sample, Kind::Receiver), [("otlp", 440, 0); 3]);
+    assert_eq!(of(&sample, Kind::Exporter), [("debug", 440, 0); 3]);
+    assert_eq!(sample.at.ms_since(sample.start), 60_064);
+}
+
+#[test]
+fn the_losses_of_real_collectors_are_read() {
+    assert_eq!(of(&real("filter-drops-all-2"), Kind::Processor), [("filter/all", 0, 2380)]);
+    assert_eq!(of(&real("exporter-down-last"), Kind::Exporter), [("otlp_http/out", 0, 7620)]);
+    assert_eq!(real("exporter-down-2").readings[0].queue_size, 237);
+    assert_eq!(of(&real("nothing-arrives"), Kind::Receiver), []);
+    assert_eq!(real("exporter-down-1").start, real("exporter-down-last").start);
+}
+
+#[test]
+fn the_series_of_a_component_add_up_and_refused_items_are_not_filtered() {
+    let limiter = [("processor", "memory_limiter"), ("otel.signal", "logs")];
+    let found = readings(vec![
+        sum("receiver_accepted_log_records", 1.0, &[("receiver", "otlp"), ("transport", "grpc")]),
+        sum("receiver_accepted_log_records", 2.0, &[("receiver", "otlp"), ("transport", "http")]),
+        sum("receiver_refused_log_records", 7.0, &[("receiver", "otlp")]),
+        sum("processor_incoming_items", 10.0, &limiter),
+        sum("processor_outgoing_items", 3.0, &limiter),
+        sum("processor_memory_limiter_refused_log_records", 7.0, &limiter[..1]),
+    ]);
+    assert_eq!(found, [reading(Kind::Receiver, "otlp", 3, 7), reading(Kind::Processor, "memory_limiter", 3, 0)]);
+}
+
+#[test]
+fn bad_values_bad_names_and_unknown_metrics_are_ignored() {
+    let sent = |value, id: &str| sum("exporter_sent_spans", value, &[("exporter", id)]);
+    let values = [f64::NAN, f64::INFINITY, -1.0, 1e300].map(|value| sent(value, "out"));
+    let names = ["", "two\nlines", &"x".repeat(MAX_NAME_BYTES + 1)].map(|id| sent(1.0, id));
+    assert_eq!(readings([&values[..], &names].concat()), []);
+    assert_eq!(decode_metrics(request(vec![sum("other_spans", 1.0, &[])])), Ok(None));
+    let odd_host = sum("exporter_sent_spans", 1.0, &[("exporter", "out"), ("server.address", "me:secret@host")]);
+    assert_eq!(readings(vec![odd_host])[0].destination, None);
+}
+
+#[test]
+fn beyond_the_limit_processors_give_way() {
+    let processor =
+        |n| sum("processor_outgoing_items", 1.0, &[("processor", &format!("p{n}")), ("otel.signal", "logs")]);
+    let exporter = sum("exporter_sent_spans", 1.0, &[("exporter", "out")]);
+    let found = readings((0..2 * MAX_COMPONENTS).map(processor).chain([exporter]).collect());
+    assert_eq!(found.len(), MAX_COMPONENTS);
+    assert_eq!(found.last().map(|last| (last.kind, last.signal)), Some((Kind::Exporter, Signal::Traces)));
+}
+
+#[test]
+fn large_and_damaged_requests_are_refused_without_a_panic() {
+    assert_eq!(decode_metrics(vec![0; MAX_REQUEST_BYTES + 1].into()), Err(DecodeError::TooLarge));
+    let whole = testing::request("healthy-1");
+    assert_eq!(decode_metrics(whole.slice(..1000)), Err(DecodeError::Malformed));
+    let damaged = (0..whole.len()).step_by(5).map(|at| {
+        let mut bytes = whole.to_vec();
+        bytes[at] ^= 0xff;
+        decode_metrics(bytes.into())
+    });
+    assert!(damaged.filter(Result::is_err).count() > 10);
+}
+
+#[test]
+fn log_lines_have_their_reason_and_are_bounded() {
+    let record = |severity_number, body: &str, attributes| {
+        let body = Some(text(body));
+        bytes(&LogRecord { time_unix_nano: 0, observed_time_unix_nano: 5_000_000, severity_number, body, attributes })
+    };
+    let attributes = vec![attribute("code.line", text("7")), attribute("exception.message", text("401 Unauthorized"))];
+    let mut records = vec![record(17, "Exporting\u{1b} failed", attributes), record(13, &"é".repeat(5000), vec![])];
+    records.resize(MAX_LINES + 1, record(9, "Ready", vec![]));
+    let lines = decode_logs(request(records)).unwrap();
+    assert_eq!((lines[0].at.as_ms(), &*lines[0].text), (5, "Exporting failed: 401 Unauthorized"));
+    assert!(lines[1].text.len() <= MAX_LINE_BYTES && lines[1].text.ends_with("é…"));
+    assert_eq!([0, 1, 2].map(|n| lines[n].level), [Level::Error, Level::Warn, Level::Info]);
+    assert_eq!(lines.len(), MAX_LINES);
+}

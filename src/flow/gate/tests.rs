@@ -1,0 +1,187 @@
+//! Tests of each verdict. The study measures how often they are right under irregular traffic.
+
+use ampora_time::WallTime;
+
+use super::{
+    simulation::{Backend, END, OFFER, Release, Rollout, Traffic, faults},
+    *,
+};
+use crate::{
+    Track,
+    testing::{encoded_bytes, healthy, real, second},
+};
+
+/// The latest time of the canaries' third export, when the gate is next asked.
+const THIRD_EXPORT: u64 = OFFER + 200;
+
+fn fault(name: &str) -> Rollout {
+    faults().into_iter().find(|(found, _)| found.contains(name)).unwrap().1
+}
+
+/// Returns the deciding verdict and whether it may roll back. Both must be the same for several seeds.
+fn outcome(rollout: &Rollout) -> (Verdict, bool) {
+    let outcomes = (0..5).map(|seed| rollout.decision(seed).1).map(|found| (found.verdict, found.may_roll_back));
+    outcomes.reduce(|first, next| if first == next { first } else { panic!("{first:?} and {next:?}") }).unwrap()
+}
+
+#[test]
+fn each_fault_is_caught_within_three_exports_and_its_place_is_named() {
+    let places = [
+        "exporter `otlp/0` queues logs and sends none to `backend-0:443`",
+        "exporter `otlp/0` fails to send logs to `backend-0:443`",
+        "processor `filter` drops far more logs than before",
+        "receiver `otlp` no longer receives logs",
+        "receiver `otlp` no longer receives logs",
+        "exporter `otlp/1` queues logs and sends none to `backend-1:443`",
+        "exporter `otlp/1` fails to send logs to `backend-1:443`",
+        "receiver `otlp` refuses logs",
+        "exporter `otlp/0` sends logs to `backend-0:443` more slowly than they arrive",
+    ];
+    for ((name, rollout), place) in faults().into_iter().zip(places) {
+        for seed in 0..5 {
+            let (at, judgment) = rollout.decision(seed);
+            let text =
+                format!("The new version loses logs: on 2 of 2 agents, {place}. The old version works on 2 agents.");
+            assert_eq!((judgment.verdict, &judgment.text), (Verdict::Losing, &text), "{name}");
+            assert!(at <= THIRD_EXPORT, "{name}");
+            assert_eq!(judgment.may_roll_back, rollout.new.receives, "silence only pauses: {name}");
+            assert_eq!((judgment.new.losing, judgment.old.losing, judgment.old.reporting), (2, 0, 2));
+        }
+    }
+}
+
+#[test]
+fn a_healthy_version_passes_with_its_second_export() {
+    let (at, judgment) = Rollout::default().decision(1);
+    assert_eq!(
+        (judgment.verdict, &*judgment.text),
+        (Verdict::Ok, "The new version delivers logs as expected on 2 agents.")
+    );
+    assert!((OFFER + 120..=OFFER + 140).contains(&at));
+    assert!((1800..3000).contains(&judgment.new.signals.logs.per_minute.accepted));
+    assert!(encoded_bytes(&judgment) < 200);
+}
+
+#[test]
+fn a_loss_on_both_versions_blames_neither_and_a_repair_passes() {
+    let down = Rollout { outage: (OFFER..END, Backend::Unreachable), ..Rollout::default() };
+    assert_eq!(outcome(&down), (Verdict::Backend, false));
+    let broken = fault("401").new;
+    assert_eq!(outcome(&Rollout { old: broken.clone(), ..Rollout::default() }), (Verdict::Ok, false));
+    assert_eq!(outcome(&Rollout { old: broken, others: 0, ..fault("401") }), (Verdict::Backend, false));
+}
+
+#[test]
+fn weak_evidence_only_pauses() {
+    assert_eq!(outcome(&Rollout { canaries: 1, ..fault("401") }), (Verdict::Losing, false));
+    assert_eq!(outcome(&Rollout { others: 0, ..fault("401") }), (Verdict::Losing, false));
+    assert_eq!(outcome(&Rollout { others: 0, ..fault("moved") }), (Verdict::Losing, false));
+}
+
+#[test]
+fn one_lying_agent_never_rolls_back() {
+    for (name, faulty) in faults() {
+        for (canaries, expected) in [(2, Verdict::Losing), (3, Verdict::Ok)] {
+            let (first_canary, new) = (Some(faulty.new.clone()), faulty.old.clone());
+            let rollout = Rollout { canaries, first_canary, new, ..faulty.clone() };
+            assert!(rollout.judgments(0).all(|(_, judgment)| !judgment.may_roll_back), "{name}");
+            assert_eq!(rollout.decision(0).1.verdict, expected, "{name}");
+        }
+    }
+}
+
+#[test]
+fn only_a_declared_drop_is_excused() {
+    let dropping = |mut rollout: Rollout, declared| {
+        rollout.change.expected_drop.logs = declared;
+        outcome(&rollout).0
+    };
+    let keeping = |kept_percent| Rollout { new: Release { kept_percent, ..Release::default() }, ..Rollout::default() };
+    assert_eq!([dropping(keeping(40), 0), dropping(keeping(0), 90)], [Verdict::Losing; 2]);
+    assert_eq!([dropping(keeping(10), 90), dropping(keeping(0), 100)], [Verdict::Ok; 2]);
+    assert_eq!(dropping(fault("removed"), 100), Verdict::TooLittleTraffic);
+    assert_eq!(dropping(fault("401"), 100), Verdict::Losing);
+}
+
+#[test]
+fn an_exporter_may_hand_its_items_over_but_not_starve() {
+    let routed = |routes: &[(u64, u64)]| Release {
+        exporters: routes.iter().map(|(from, to)| (*from..*to, Backend::Up)).collect(),
+        ..Release::default()
+    };
+    let changing = |old, new| Rollout { old: routed(old), new: routed(new), ..Rollout::default() };
+    assert_eq!(outcome(&changing(&[(0, 100), (0, 0)], &[(0, 0), (0, 100)])).0, Verdict::Ok);
+    assert_eq!(outcome(&changing(&[(0, 100), (0, 100)], &[(0, 100)])).0, Verdict::Ok);
+    let (_, starved) = changing(&[(0, 100), (0, 100)], &[(0, 100), (0, 0)]).decision(0);
+    assert!(starved.may_roll_back && starved.text.contains("`otlp/1` sends far fewer logs"), "{}", starved.text);
+}
+
+#[test]
+fn silence_counts_only_if_the_change_could_cause_it() {
+    assert_eq!(outcome(&Rollout { change: Change::default(), ..fault("moved") }).0, Verdict::TooLittleTraffic);
+    assert_eq!(outcome(&Rollout { traffic: Traffic::Until(OFFER), ..fault("moved") }).0, Verdict::TooLittleTraffic);
+}
+
+#[test]
+fn agents_that_were_idle_or_mute_are_not_waited_for() {
+    let at_once =
+        |rollout: Rollout| Some(rollout.decision(0)).filter(|(at, _)| *at == OFFER).map(|(_, found)| found.verdict);
+    assert_eq!(at_once(Rollout { traffic: Traffic::Until(0), ..Rollout::default() }), Some(Verdict::TooLittleTraffic));
+    let mute = Release { reports: false, ..Release::default() };
+    assert_eq!(at_once(Rollout { old: mute, ..Rollout::default() }), Some(Verdict::NoTelemetry));
+    assert_eq!(verdict(&[], &[], &Change::default()).verdict, Verdict::Pending);
+}
+
+#[test]
+fn agents_that_stop_reporting_pause_unless_telemetry_is_switched_off() {
+    let mut rollout = Rollout { new: Release { reports: false, ..Release::default() }, ..Rollout::default() };
+    assert_eq!(outcome(&rollout), (Verdict::Losing, false));
+    rollout.change.telemetry_off = true;
+    assert_eq!(outcome(&rollout), (Verdict::NoTelemetry, false));
+}
+
+#[test]
+fn a_killed_node_does_not_let_a_fault_pass() {
+    for name in ["401", "filter"] {
+        for (canaries, killed) in [(1, 30), (2, 30), (2, 100), (2, 150)] {
+            let rollout = Rollout { canaries, node_killed: Some(OFFER + killed), ..fault(name) };
+            let verdict = outcome(&rollout).0;
+            assert!([Verdict::Losing, Verdict::Suspect].contains(&verdict), "{name} at {killed}: {verdict:?}");
+        }
+    }
+}
+
+#[test]
+fn the_exports_of_the_old_version_say_nothing_about_the_new_one() {
+    let mut track = Track::new(second(0));
+    let mut judge = |at, now| {
+        track.record(&healthy(0, at, at * 10), second(at));
+        let canary =
+            Canary { evidence: track.evidence(second(130), second(now)), confirmed_ms_ago: Some((now - 132) * 1000) };
+        verdict(&[canary], &[], &Change::default()).verdict
+    };
+    // The process turns out to need no restart.
+    let verdicts =
+        [(60, 140), (120, 140), (131, 140), (191, 200), (251, 260), (311, 320)].map(|(at, now)| judge(at, now));
+    assert_eq!(verdicts.split_last(), Some((&Verdict::Ok, &[Verdict::Pending; 5][..])));
+}
+
+#[test]
+fn real_exports_are_judged() {
+    let judge = |names: &[&str]| {
+        let (mut track, mut now) = (Track::new(WallTime::ZERO), WallTime::ZERO);
+        for sample in names.iter().map(|name| real(name)) {
+            now = sample.at;
+            track.record(&sample, now);
+        }
+        let canary = Canary { evidence: track.evidence(WallTime::ZERO, now), confirmed_ms_ago: Some(120_000) };
+        let judgment = verdict(&[canary], &[], &Change::default());
+        (judgment.verdict, judgment.loss.map(|loss| loss.cause))
+    };
+    assert_eq!(judge(&["healthy-1"]), (Verdict::Pending, None));
+    assert_eq!(judge(&["healthy-1", "healthy-2"]), (Verdict::Ok, None));
+    assert_eq!(judge(&["filter-drops-all-1", "filter-drops-all-2"]), (Verdict::Suspect, Some(Cause::Filtered)));
+    assert_eq!(judge(&["exporter-down-1", "exporter-down-2"]), (Verdict::Suspect, Some(Cause::Stuck)));
+    let to_the_end = ["exporter-down-1", "exporter-down-2", "exporter-down-last"];
+    assert_eq!(judge(&to_the_end), (Verdict::Losing, Some(Cause::Failing)));
+}
