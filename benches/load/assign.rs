@@ -59,6 +59,7 @@ impl Assign {
             effective_bytes: 300,
             resume: false,
             labels: Vec::new(),
+            own_metrics: None,
             seed: 1,
         };
         plan.check()?;

@@ -56,6 +56,7 @@ pub(crate) async fn start_agents(agents: usize, slots: Range<u8>) -> anyhow::Res
         effective_bytes: 300,
         in_flight: 1,
         labels: Vec::new(),
+        own_metrics: None,
     };
     // On a shared runtime, requests to the API would wait behind thousands of agents.
     let runtime: &Runtime = Box::leak(Box::new(Runtime::new()?));

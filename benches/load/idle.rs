@@ -73,6 +73,7 @@ impl Idle {
             effective_bytes: self.effective_bytes,
             resume: false,
             labels: Vec::new(),
+            own_metrics: None,
             seed: 1,
         })
         .await?;

@@ -49,6 +49,7 @@ impl Returning {
             effective_bytes: self.effective_bytes,
             resume: true,
             labels: Vec::new(),
+            own_metrics: None,
             seed: 1,
         })
         .await?;

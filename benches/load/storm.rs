@@ -65,6 +65,7 @@ impl Storm {
             effective_bytes: 300,
             resume: true,
             labels: Vec::new(),
+            own_metrics: None,
             seed: 1,
         })
         .await?;

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use ampora_base::net::trust::ServerTrust;
-use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
+use ampora_simulate::{OwnMetrics, Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -56,6 +56,16 @@ pub struct SimulateAgents {
     /// Label that each agent reports, such as env=dev; {#} becomes the agent's number; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_label)]
     pub label: Vec<(String, String)>,
+    /// Send own metrics and logs when the node asks for them; a configuration with `simulate-loss` in it loses all
+    /// data, and so does an exporter whose host ends in `.invalid`
+    #[arg(long)]
+    pub own_metrics: bool,
+    /// Seconds between two exports of own metrics
+    #[arg(long, default_value_t = 60.0, requires = "own_metrics", value_parser = parse_interval)]
+    pub export_seconds: f64,
+    /// Items per second that each agent receives: one number for all signals, or one each for traces, metrics and logs
+    #[arg(long, value_name = "N[,N,N]", default_value = "100", requires = "own_metrics", value_parser = parse_traffic)]
+    pub traffic: [u32; 3],
     /// Random seed; the same seed produces the same agents
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
@@ -68,6 +78,18 @@ fn parse_label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err("expected KEY=VALUE".to_owned()),
+    }
+}
+
+fn parse_interval(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|seconds| (0.1..=3600.0).contains(seconds)).ok_or("expected 0.1 to 3600")
+}
+
+fn parse_traffic(text: &str) -> Result<[u32; 3], &'static str> {
+    match text.split(',').map(str::parse).collect::<Result<Vec<u32>, _>>().as_deref() {
+        Ok(&[all]) => Ok([all; 3]),
+        Ok(&[traces, metrics, logs]) => Ok([traces, metrics, logs]),
+        Ok(_) | Err(_) => Err("expected one whole number or three, such as 200,50,0"),
     }
 }
 
@@ -127,6 +149,10 @@ fn build_plan(args: SimulateAgents) -> SimulationPlan {
         effective_bytes: args.effective_bytes,
         resume: args.resume,
         labels: args.label,
+        own_metrics: args.own_metrics.then_some(OwnMetrics {
+            interval: Duration::from_secs_f64(args.export_seconds),
+            items_per_second: args.traffic,
+        }),
         seed: args.seed,
     }
 }

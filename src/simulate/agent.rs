@@ -7,6 +7,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::behavior::{Agent, Reaction};
+use super::config::contains;
 use super::message::{Sender, encode_frame, single_file};
 use super::plan::{BAD_MARKER, Profile, SimulationPlan};
 
@@ -77,7 +78,7 @@ impl SimulatedAgent {
         bodies.sort_by(|a, b| a.0.cmp(&b.0));
         let body = bodies.into_iter().next().map(|(_, file)| file.body);
         let body = body.unwrap_or_default();
-        let bad = body.windows(BAD_MARKER.len()).any(|window| window == BAD_MARKER.as_bytes());
+        let bad = contains(&body, BAD_MARKER);
         if bad && profile == Profile::Silent {
             return (bad, Vec::new());
         }
@@ -174,7 +175,9 @@ impl Agent for SimulatedAgent {
     fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent, _: WallTime) -> Reaction {
         let mut reaction = Reaction::to(&message, &mut self.sender);
         if let Some(offer) = message.remote_config {
+            let previous_hash = self.config_hash.clone();
             (reaction.is_bad_offer, reaction.responses) = self.apply(plan.profile, offer);
+            reaction.reconfigured = !self.failed && self.config_hash != previous_hash;
         }
         if reaction.restarted {
             for healthy in [false, true] {

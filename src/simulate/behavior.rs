@@ -41,6 +41,8 @@ pub(super) struct Reaction {
     pub(super) offered: bool,
     /// The offered configuration contains [`BAD_MARKER`](super::BAD_MARKER).
     pub(super) is_bad_offer: bool,
+    /// The collector was restarted with the offered configuration.
+    pub(super) reconfigured: bool,
     /// A restart was carried out.
     pub(super) restarted: bool,
     /// The server requested the full state.

@@ -18,6 +18,7 @@ use super::plan::{Profile, SimulationPlan};
 use super::socket::{self, ServerEndpoint, SocketAgents};
 use super::stats::{RunStats, SimulationSummary};
 use super::supervisor::{Distribution, Supervisor};
+use super::telemetry::Exports;
 
 /// The interval between batches of new sockets.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);
@@ -63,18 +64,17 @@ impl SimulatedFleet {
         let endpoints: Arc<[ServerEndpoint]> = endpoints.into();
         let distribution = (plan.profile == Profile::Supervisor).then(Distribution::new);
         let distribution = distribution.transpose().map_err(io::Error::other)?.map(Arc::new);
-        let fleet = Self {
-            stats: Arc::new(RunStats::new()),
-            tasks: Tasks::new(),
-            began_us: SystemClock.micros(),
-            connected_after_ms: None,
-            plan,
-        };
+        let stats = Arc::new(RunStats::new());
+        let export_trust = plan.urls.iter().any(|url| url.scheme() == "wss").then_some(trust);
+        let exports = plan.own_metrics.map(|settings| Exports::new(settings, export_trust, stats.clone()));
+        let exports = exports.transpose()?.map(Arc::new);
+        let fleet = Self { stats, tasks: Tasks::new(), began_us: SystemClock.micros(), connected_after_ms: None, plan };
         fleet.tasks.spawn(open_sockets(
             fleet.plan.clone(),
             fleet.stats.clone(),
             endpoints,
             distribution,
+            exports,
             fleet.tasks.clone(),
         ));
         Ok(fleet)
@@ -129,6 +129,7 @@ async fn open_sockets(
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,
     distribution: Option<Arc<Distribution>>,
+    exports: Option<Arc<Exports>>,
     tasks: Tasks,
 ) {
     let stopping = tasks.stopping();
@@ -149,7 +150,10 @@ async fn open_sockets(
             Some(distribution) => Box::new(Supervisor::new(&plan, number, distribution.clone())) as Box<dyn Agent>,
             None => Box::new(SimulatedAgent::new(&plan, number, SystemClock.wall_time())),
         });
-        let agents = SocketAgents::new(agents);
+        let agents = SocketAgents::new(agents.map(|agent| match &exports {
+            Some(exports) => exports.attach(agent, &tasks),
+            None => agent,
+        }));
         tasks.spawn(socket::keep_connected(
             plan.clone(),
             stats.clone(),

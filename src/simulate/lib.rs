@@ -1,16 +1,18 @@
 //! Simulated agents on real sockets, for load tests and demos.
 //!
-//! They apply offers and restart on request, and only need the server's address.
+//! They apply offers, restart on request and can send own metrics. They only need the server's address.
 
 mod agent;
 mod behavior;
+mod config;
 mod fleet;
 mod message;
 mod plan;
 mod socket;
 mod stats;
 mod supervisor;
+mod telemetry;
 
 pub use fleet::{ProgressCallback, SimulatedFleet};
-pub use plan::{BAD_MARKER, PlanError, Profile, SimulationPlan};
+pub use plan::{BAD_MARKER, OwnMetrics, PlanError, Profile, SimulationPlan};
 pub use stats::SimulationSummary;

@@ -1,5 +1,6 @@
 //! The parts of messages that all simulated agents build in the same way.
 
+use ampora_proto::capabilities::agent as bits;
 use ampora_proto::wire;
 use bytes::Bytes;
 use prost::Message;
@@ -23,7 +24,9 @@ pub(super) struct Sender {
 impl Sender {
     /// Creates the sender of agent `number`. Its uid is derived from the plan's seed.
     pub(super) fn new(plan: &SimulationPlan, number: usize, capabilities: u64) -> Self {
-        Self { uid: uid(plan.seed, number), number, sequence: 0, capabilities }
+        let own_telemetry =
+            if plan.own_metrics.is_some() { bits::REPORTS_OWN_METRICS | bits::REPORTS_OWN_LOGS } else { 0 };
+        Self { uid: uid(plan.seed, number), number, sequence: 0, capabilities: capabilities | own_telemetry }
     }
 
     /// Returns whether the agent has built a message before.

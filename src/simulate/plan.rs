@@ -33,6 +33,18 @@ pub enum Profile {
 /// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.
 pub const BAD_MARKER: &str = "simulate-bad";
 
+/// The marker of a configuration whose exporters all fail, while the agent applies it and stays healthy.
+pub(super) const LOSS_MARKER: &str = "simulate-loss";
+
+/// The own metrics that agents send when the server asks for them.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnMetrics {
+    /// The time between two exports, which must not be zero. A real collector takes a minute.
+    pub interval: Duration,
+    /// The spans, metric points and log records that arrive at each agent, if it has a pipeline for them.
+    pub items_per_second: [u32; 3],
+}
+
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct SimulationPlan {
@@ -58,6 +70,8 @@ pub struct SimulationPlan {
     pub resume: bool,
     /// Further attributes of each agent. `{#}` in a value is replaced with the agent's number, counted from 1.
     pub labels: Vec<(String, String)>,
+    /// If present, agents obey offers of own metrics and own logs.
+    pub own_metrics: Option<OwnMetrics>,
     /// The seed for uids. The same seed produces the same fleet.
     pub seed: u64,
 }
@@ -104,6 +118,9 @@ impl SimulationPlan {
                 return Err(PlanError::Zero(name));
             }
         }
+        if self.own_metrics.is_some_and(|own_metrics| own_metrics.interval.is_zero()) {
+            return Err(PlanError::Zero("the interval of own metrics"));
+        }
         if self.profile == Profile::Supervisor && self.per_socket > 1 {
             return Err(PlanError::SharedSocket);
         }
@@ -146,6 +163,7 @@ impl SimulationPlan {
             effective_bytes: 300,
             resume: false,
             labels: Vec::new(),
+            own_metrics: None,
             seed: 1,
         }
     }

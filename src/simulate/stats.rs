@@ -33,6 +33,9 @@ pub(super) struct RunStats {
     pub(super) error_replies: AtomicU64,
     /// Agents that were given another uid.
     pub(super) renamed: AtomicU64,
+    /// Exports of own metrics or logs that the server accepted.
+    pub(super) exports: AtomicU64,
+    pub(super) failed_exports: AtomicU64,
     /// Boot time of the last offer, in microseconds.
     pub(super) last_offer_us: AtomicU64,
     latency: Mutex<Option<Histogram<u64>>>,
@@ -62,6 +65,8 @@ impl RunStats {
             full_state_requested: zero(),
             error_replies: zero(),
             renamed: zero(),
+            exports: zero(),
+            failed_exports: zero(),
             last_offer_us: zero(),
             latency: Mutex::new(Histogram::new_with_max(LATENCY_MAX_US, 3).ok()),
         }
@@ -108,6 +113,8 @@ impl RunStats {
             restarts: read(&self.restarts),
             full_states_asked: read(&self.full_state_requested),
             renamed: read(&self.renamed),
+            exports: read(&self.exports),
+            exports_failed: read(&self.failed_exports),
             reply_p50_us: quantile(0.5),
             reply_p99_us: quantile(0.99),
             reply_max_us: quantile(1.0),
@@ -154,6 +161,10 @@ pub struct SimulationSummary {
     pub full_states_asked: u64,
     /// Agents that were given another uid.
     pub renamed: u64,
+    /// Exports of own metrics or logs that the server accepted.
+    pub exports: u64,
+    /// Exports that were refused, or did not reach the server.
+    pub exports_failed: u64,
     /// The median reply latency.
     pub reply_p50_us: Option<u64>,
     /// The 99th percentile of the reply latency.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use ampora_proto::wire;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use uuid::Uuid;
 
+use crate::config::merge_files;
 use crate::message::single_file;
 
 /// The size of an effective configuration. It is missed by less than one scrape job, unless the offer alone is larger.
@@ -43,13 +44,7 @@ pub(super) struct Collector {
 impl Collector {
     /// Merges the offered files into the local configuration. It fails if a file is not a YAML mapping.
     pub(super) fn new(offered: Option<&wire::AgentConfigMap>) -> Result<Self, yaml_serde::Error> {
-        let mut config: Value = yaml_serde::from_str(LOCAL_CONFIG)?;
-        let mut files: Vec<_> = offered.iter().flat_map(|offered| &offered.config_map).collect();
-        files.sort_by_key(|(name, _)| name.is_empty());
-        for (_, file) in files {
-            let settings: Option<Map<String, Value>> = yaml_serde::from_slice(&file.body)?;
-            merge(&mut config, settings.into());
-        }
+        let mut config = merge_files(yaml_serde::from_str(LOCAL_CONFIG)?, offered)?;
         // A supervisor keeps its own extension, whichever extensions the offer lists.
         if let Some(Value::Array(extensions)) = config.pointer_mut("/service/extensions")
             && !extensions.contains(&"opamp".into())
@@ -90,19 +85,6 @@ impl Collector {
         let groups = pipelines.iter().map(|(name, components)| (name.clone(), group(components)));
         let root = node(groups.chain([("extensions".to_owned(), group(&self.extensions))]).collect());
         wire::ComponentHealth { start_time_unix_nano: if healthy { unix_nano } else { 0 }, ..root }
-    }
-}
-
-/// Merges mappings key by key. Any other value replaces the old one, except that `null` keeps it.
-fn merge(old: &mut Value, new: Value) {
-    match (old, new) {
-        (Value::Object(old), Value::Object(new)) => {
-            for (key, value) in new {
-                merge(old.entry(key).or_insert(Value::Null), value);
-            }
-        }
-        (_, Value::Null) => {}
-        (old, new) => *old = new,
     }
 }
 

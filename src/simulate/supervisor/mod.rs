@@ -183,6 +183,7 @@ impl Agent for Supervisor {
             && offer.config_hash != self.status.last_remote_config_hash
         {
             reaction.responses.push(self.apply(&offer, wall_time));
+            reaction.reconfigured = self.is_applying();
         }
         if reaction.restarted {
             self.schedule = (if self.is_applying() { CHANGE } else { RESTART }, wall_time);

@@ -101,6 +101,7 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             effective_bytes: 0,
             resume: false,
             labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            own_metrics: None,
             seed,
         };
         fleets.push(SimulatedFleet::start(plan).await?);

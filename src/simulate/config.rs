@@ -1,0 +1,36 @@
+//! Reads offered configuration files as a collector does.
+
+use ampora_proto::wire;
+use serde_json::{Map, Value};
+
+/// Merges the offered files into `config`. It fails if a file is not a YAML mapping.
+pub(super) fn merge_files(
+    mut config: Value,
+    offered: Option<&wire::AgentConfigMap>,
+) -> Result<Value, yaml_serde::Error> {
+    let mut files: Vec<_> = offered.iter().flat_map(|offered| &offered.config_map).collect();
+    files.sort_by_key(|(name, _)| name.is_empty());
+    for (_, file) in files {
+        let settings: Option<Map<String, Value>> = yaml_serde::from_slice(&file.body)?;
+        merge(&mut config, settings.into());
+    }
+    Ok(config)
+}
+
+/// Merges mappings key by key. Any other value replaces the old one, except that `null` keeps it.
+fn merge(old: &mut Value, new: Value) {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => {
+            for (key, value) in new {
+                merge(old.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (_, Value::Null) => {}
+        (old, new) => *old = new,
+    }
+}
+
+/// Returns whether a file contains a marker anywhere, also in a comment.
+pub(super) fn contains(body: &[u8], marker: &str) -> bool {
+    body.windows(marker.len()).any(|window| window == marker.as_bytes())
+}

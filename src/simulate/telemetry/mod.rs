@@ -1,0 +1,101 @@
+//! The own metrics and logs of simulated collectors.
+//!
+//! An agent obeys an offer of own telemetry as the stock supervisor does. A changed offer, a new configuration and a
+//! restart each end the collector's process, which exports once more, and start one that counts from zero. The
+//! collector exports on a task of its own, so it goes on while its agent is disconnected.
+
+mod exports;
+mod metrics;
+mod otlp;
+mod pipelines;
+mod process;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use ampora_proto::wire;
+use ampora_time::WallTime;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+pub(super) use self::exports::Exports;
+use self::pipelines::{PipelineCache, Pipelines};
+use super::behavior::{Agent, Reaction};
+use super::plan::{Profile, SimulationPlan};
+
+/// Everything that a collector's process is started with.
+#[derive(Clone, Debug, Default)]
+struct Launch {
+    uid: Uuid,
+    pipelines: Arc<Pipelines>,
+    metrics: Option<Target>,
+    logs: Option<Target>,
+}
+
+/// The parts of an offer that a supervisor uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Target {
+    endpoint: String,
+    headers: Vec<wire::Header>,
+}
+
+impl Target {
+    /// Returns `None` for an empty endpoint, which withdraws the offer.
+    fn of(settings: Option<wire::TelemetryConnectionSettings>) -> Option<Self> {
+        let settings = settings.filter(|settings| !settings.destination_endpoint.is_empty())?;
+        Some(Self { endpoint: settings.destination_endpoint, headers: settings.headers.unwrap_or_default().headers })
+    }
+}
+
+/// An agent that relaunches its collector whenever a message from the server calls for it.
+struct ReportingAgent {
+    agent: Box<dyn Agent>,
+    cache: Arc<PipelineCache>,
+    launch: watch::Sender<Launch>,
+}
+
+impl Agent for ReportingAgent {
+    fn uid(&self) -> Uuid {
+        self.agent.uid()
+    }
+
+    fn first_message(&mut self, plan: &SimulationPlan, wall_time: WallTime) -> Vec<u8> {
+        self.agent.first_message(plan, wall_time)
+    }
+
+    fn periodic_message(&mut self, profile: Profile) -> Vec<u8> {
+        self.agent.periodic_message(profile)
+    }
+
+    fn receive(&mut self, plan: &SimulationPlan, mut message: wire::ServerToAgent, wall_time: WallTime) -> Reaction {
+        let (config, settings) = (message.remote_config.clone(), message.connection_settings.take());
+        let reaction = self.agent.receive(plan, message, wall_time);
+        // An offer without any signal changes nothing. Any other offer withdraws the signals that it leaves out.
+        let targets = settings
+            .filter(|offer| offer.own_metrics.is_some() || offer.own_logs.is_some() || offer.own_traces.is_some())
+            .map(|offer| (Target::of(offer.own_metrics), Target::of(offer.own_logs)));
+        self.launch.send_if_modified(|launch| {
+            let mut restarts = reaction.restarted;
+            if let Some(config) = config.filter(|_| reaction.reconfigured) {
+                launch.pipelines = self.cache.pipelines(&config);
+                restarts = true;
+            }
+            if let Some((metrics, logs)) = targets {
+                restarts |= metrics != launch.metrics || logs != launch.logs;
+                (launch.metrics, launch.logs) = (metrics, logs);
+            }
+            launch.uid = self.agent.uid();
+            restarts
+        });
+        reaction
+    }
+
+    fn next_due(&self) -> Option<WallTime> {
+        self.agent.next_due()
+    }
+
+    fn due_message(&mut self, wall_time: WallTime) -> Option<Vec<u8>> {
+        self.agent.due_message(wall_time)
+    }
+}

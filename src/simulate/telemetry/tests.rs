@@ -1,0 +1,109 @@
+//! Checks when a simulated collector restarts, and reads its reports with the decoder of the server.
+
+use ampora_flow::{Cause, Level, Report, State, Track, decode_logs, decode_metrics};
+
+use super::process::Process;
+use super::*;
+use crate::agent::SimulatedAgent;
+use crate::message::single_file;
+
+const START: WallTime = WallTime::from_ms(1_800_000_000_000);
+const CONFIG: &str = "
+processors: {probabilistic_sampler: {sampling_percentage: 25}}
+exporters:
+  otlp: {endpoint: 'traces.example.com:4317'}
+  otlphttp: {endpoint: 'https://backend.example.com/otlp', logs_endpoint: 'https://logs.example.com'}
+service:
+  pipelines:
+    traces: {receivers: [otlp], processors: [memory_limiter, probabilistic_sampler, batch], exporters: [otlp]}
+    metrics: {receivers: [otlp, hostmetrics], processors: [memory_limiter, batch], exporters: [otlphttp]}
+    logs/app: {receivers: [otlp], processors: [memory_limiter, batch], exporters: [otlphttp]}
+";
+
+fn config(body: &str) -> wire::AgentRemoteConfig {
+    let config = Some(single_file(body.to_owned().into(), "text/yaml"));
+    wire::AgentRemoteConfig { config, config_hash: body.to_owned().into() }
+}
+
+fn launch(body: &str) -> Launch {
+    Launch { pipelines: PipelineCache::default().pipelines(&config(body)), ..Launch::default() }
+}
+
+/// Returns the report of a server that has had an export in each of the first minutes of a collector.
+fn report_after(minutes: u64, body: &str) -> Report {
+    let launch = launch(body);
+    let (process, mut track) = (Process::new(&launch, [200, 100, 40], START), Track::new(START));
+    for now in (1..=minutes).map(|minute| START + minute * 60_000) {
+        track.record(&decode_metrics(process.metrics(now).into()).unwrap().unwrap(), now).unwrap();
+    }
+    track.report(START + minutes * 60_000).unwrap()
+}
+
+#[test]
+fn traffic_follows_the_pipelines_of_the_configuration() {
+    let report = report_after(3, CONFIG);
+    assert_eq!(report.state, State::Flowing);
+    let rates = report.signals.iter().map(|(_, rates)| [rates.accepted, rates.filtered, rates.sent]);
+    assert_eq!(rates.collect::<Vec<_>>(), [[200.0, 150.0, 50.0], [100.0, 0.0, 100.0], [40.0, 0.0, 40.0]]);
+    let mut destinations: Vec<_> = report.exporters.iter().filter_map(|it| it.destination.as_deref()).collect();
+    destinations.sort_unstable();
+    assert_eq!(destinations, ["backend.example.com:443", "logs.example.com:443", "traces.example.com:4317"]);
+    assert_eq!(report_after(3, "a: [").state, State::Idle);
+}
+
+#[test]
+fn an_export_of_three_pipelines_has_the_size_of_a_real_one() {
+    let bytes = Process::new(&launch(CONFIG), [20; 3], START).metrics(START + 60_000).len();
+    assert!((7_000..8_000).contains(&bytes), "{bytes}");
+}
+
+#[test]
+fn an_invalid_host_and_the_marker_lose_data() {
+    let unknown_host = CONFIG.replace("logs.example.com", "logs.example.invalid");
+    let marked = format!("{CONFIG}# {}", crate::plan::LOSS_MARKER);
+    for (body, minutes, signal, cause, level) in [
+        (&unknown_host, 3, "logs", Cause::Stuck, Level::Info),
+        (&unknown_host, 6, "logs", Cause::Failing, Level::Info),
+        (&marked, 3, "traces", Cause::Failing, Level::Error),
+    ] {
+        let loss = report_after(minutes, body).loss.unwrap();
+        assert_eq!((loss.signal.name(), loss.cause), (signal, cause));
+        let log = Process::new(&launch(body), [20; 3], START).failure_log(START).unwrap();
+        assert_eq!(decode_logs(log.into()).unwrap()[0].level, level);
+    }
+    let launch = launch(CONFIG);
+    let healthy = Process::new(&launch, [20; 3], START);
+    assert_eq!(healthy.failure_log(START), None);
+    assert_eq!(decode_logs(healthy.startup_log().into()).unwrap().len(), 3);
+}
+
+#[test]
+fn only_a_change_restarts_the_collector() {
+    let plan = SimulationPlan { profile: Profile::Refusing, ..SimulationPlan::example() };
+    let (launch, mut launches) = watch::channel(Launch::default());
+    let mut agent =
+        ReportingAgent { agent: Box::new(SimulatedAgent::new(&plan, 0, START)), cache: Arc::default(), launch };
+    let offer = |metrics: Option<&str>, logs: Option<&str>| {
+        let [own_metrics, own_logs] = [metrics, logs].map(|endpoint| {
+            Some(wire::TelemetryConnectionSettings { destination_endpoint: endpoint?.to_owned(), ..Default::default() })
+        });
+        let offers = wire::ConnectionSettingsOffers { own_metrics, own_logs, ..Default::default() };
+        wire::ServerToAgent { connection_settings: Some(Box::new(offers)), ..Default::default() }
+    };
+    let configure = |body| wire::ServerToAgent { remote_config: Some(config(body)), ..Default::default() };
+    for (case, message, restarts, exports) in [
+        ("the first offer", offer(Some("http://a"), None), true, true),
+        ("the same offer", offer(Some("http://a"), None), false, true),
+        ("an offer without a signal", offer(None, None), false, true),
+        ("a configuration", configure(CONFIG), true, true),
+        ("the same configuration", configure(CONFIG), false, true),
+        ("a refused configuration", configure(crate::BAD_MARKER), false, true),
+        ("an offer of logs alone", offer(None, Some("http://a")), true, false),
+        ("another endpoint", offer(Some("http://b"), None), true, true),
+        ("an empty endpoint", offer(Some(""), None), true, false),
+    ] {
+        agent.receive(&plan, message, START);
+        let launch = launches.borrow_and_update();
+        assert_eq!((launch.has_changed(), launch.metrics.is_some()), (restarts, exports), "{case}");
+    }
+}
