@@ -48,9 +48,14 @@ pub mod server {
     pub const ACCEPTS_EFFECTIVE_CONFIG: u64 = 0x4;
     /// Accepts package statuses, which are summarized in the agent's record.
     pub const ACCEPTS_PACKAGES_STATUS: u64 = 0x10;
+    /// Offers connection settings: those for an agent's own telemetry.
+    pub const OFFERS_CONNECTION_SETTINGS: u64 = 0x20;
     /// The capabilities that this server announces: exactly those that it implements (C-077).
-    pub const ANNOUNCED: u64 =
-        ACCEPTS_STATUS | OFFERS_REMOTE_CONFIG | ACCEPTS_EFFECTIVE_CONFIG | ACCEPTS_PACKAGES_STATUS;
+    pub const ANNOUNCED: u64 = ACCEPTS_STATUS
+        | OFFERS_REMOTE_CONFIG
+        | ACCEPTS_EFFECTIVE_CONFIG
+        | ACCEPTS_PACKAGES_STATUS
+        | OFFERS_CONNECTION_SETTINGS;
 }
 
 /// Names of the agent bits, starting with bit 0.
@@ -107,6 +112,6 @@ mod tests {
     /// C-076, C-077.
     #[test]
     fn only_implemented_capabilities_are_announced() {
-        assert_eq!(server::ANNOUNCED, 0x17);
+        assert_eq!(server::ANNOUNCED, 0x37);
     }
 }

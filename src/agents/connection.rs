@@ -30,6 +30,7 @@ use super::gateway::{ConnectRequest, Gateway};
 use super::outgoing::{self, WriteReceipt};
 use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
+use super::telemetry::credential;
 use super::wake::{SocketWakeup, Wakeup};
 use super::{identity, last_seen, transitions};
 
@@ -77,7 +78,8 @@ impl AgentHandler for AgentEndpoint {
         let wake = Arc::new(SocketWakeup::default());
         // Key 0 is reserved for polls.
         let channel = Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone());
-        let source = MessageSource { channel, client: Some(peer.client), token: peer.token };
+        let source =
+            MessageSource { channel, client: Some(peer.client), token: peer.token, server_url: peer.server_url };
         if let Some(token) = &source.token {
             enrollment::close_on_revocation(&self.server, &source, token);
         }
@@ -103,6 +105,7 @@ impl AgentHandler for AgentEndpoint {
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
         let started = SystemClock.micros();
+        let body = credential::erase(body);
         let incoming = frame::decode_http(body.clone());
         let mut is_owner_unresponsive = false;
         if let Ok(incoming) = &incoming {
@@ -122,6 +125,7 @@ impl AgentHandler for AgentEndpoint {
             channel: Channel::Polling { is_owner_unresponsive },
             client: Some(peer.client),
             token: peer.token.clone(),
+            server_url: peer.server_url.clone(),
         };
         let malformed = incoming.is_err();
         let reply = exchange::handle(&self.server, &source, None, incoming);
@@ -244,7 +248,7 @@ impl AgentSocket {
         // More pushes may be queued.
         self.wake.wake_for(uid);
         let transport = self.source.transport();
-        let push = outgoing::build(&self.server, &agent, transport, outgoing).await;
+        let push = outgoing::build(&self.server, &agent, &self.source, outgoing).await;
         self.keep_receipt(push.receipt);
         Some(Push::Message(push.bytes))
     }
@@ -265,7 +269,7 @@ impl AgentConnection for AgentSocket {
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
         let (reply, malformed) = {
-            let incoming = frame::decode_websocket(payload);
+            let incoming = frame::decode_websocket(credential::erase(payload));
             if let Some(answer) = incoming.as_ref().err().and_then(|malformed| self.answer_gateway(malformed)) {
                 return answer;
             }

@@ -14,6 +14,7 @@ use ampora_raft::records::{AgentRecord, AgentUpdate};
 use super::agent::{Agent, ConnectionState};
 use super::convert::{self, LargeParts};
 use super::server::AgentServer;
+use super::telemetry;
 
 /// Updates the desired configuration from the description in a message, before that description is committed. If the
 /// agent changes groups, the reply already carries the new offer (C-138).
@@ -36,13 +37,13 @@ pub fn apply_description(server: &AgentServer, agent: &Agent, parts: &LargeParts
     agent.with(|state| {
         state.pending_description = Some(latest);
         state.record_is_foreign = false;
-        update_session(&view.fleet, &record, state);
+        update_session(server, &view.fleet, &record, state);
     });
 }
 
-/// Sets the session's desired configuration if the agent's description is known. Returns `true` if the
+/// Sets the session's desired configuration and telemetry if the agent's description is known. Returns `true` if the
 /// description is known but no configuration is assigned to the agent.
-pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
+pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
     if state.record_is_foreign {
         return false;
     }
@@ -63,6 +64,8 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
     if let Some(release) = version.as_ref().filter(|it| is_new_attempt && record.config.failed_hash == Some(it.hash)) {
         state.session.forget_failure(release.hash.0);
     }
+    let own_telemetry = telemetry::offer::desired(server, fleet, (record.uid, state), version.as_ref());
+    state.session.set_telemetry(own_telemetry);
     let desired = version.map(|version| version.hash.0);
     state.session.set_desired(desired);
     desired.is_none() && !record.course.is_unverified

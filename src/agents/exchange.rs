@@ -257,13 +257,13 @@ fn process(
     if outcome.goodbye {
         transitions::leave(server, agent, source.connection(), ReleaseReason::Goodbye);
     }
-    let (reply, transport) = (outcome.reply, source.transport());
-    if reply.offer.is_none() {
-        return Reply::Ready((outgoing::frame_message(agent, transport, reply, None), attachment));
+    let reply = outcome.reply;
+    if reply.offer.is_none() && reply.telemetry.is_none() {
+        return Reply::Ready((outgoing::frame_message(agent, source.transport(), reply, None, None), attachment));
     }
-    let (server, agent) = (server.clone(), agent.clone());
+    let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
     Reply::Pending(Box::pin(async move {
-        let message = outgoing::build(&server, &agent, transport, reply).await;
+        let message = outgoing::build(&server, &agent, &source, reply).await;
         (message, attachment)
     }))
 }

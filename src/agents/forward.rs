@@ -23,6 +23,9 @@ use super::{exchange, outgoing};
 /// The time that the owner has to answer a forwarded poll.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// The header of a forwarded poll that holds [`ClientInfo::server_url`].
+const SERVER_URL: &str = "server-url";
+
 /// The poll was answered.
 const OK: u16 = 200;
 /// The message is malformed.
@@ -171,8 +174,13 @@ fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
 /// Returns the body of the owner's reply, or `None` if the owner refuses the poll or does not answer in time.
 async fn send_to_owner(server: &AgentServer, owner: NodeId, peer: &ClientInfo, body: &Bytes) -> Option<Bytes> {
     let remote_nodes = server.remote_nodes.get()?;
-    let poll =
-        ForwardedPoll { client: peer.client, token: peer.token.clone(), headers: Vec::new(), body: body.clone() };
+    let headers = peer.server_url.iter().map(|url| (SERVER_URL.into(), Bytes::copy_from_slice(url.as_bytes())));
+    let poll = ForwardedPoll {
+        client: peer.client,
+        token: peer.token.clone(),
+        headers: headers.collect(),
+        body: body.clone(),
+    };
     let response = remote_nodes.exchange(owner, poll, FORWARD_TIMEOUT);
     match tokio::time::timeout(FORWARD_TIMEOUT, response).await {
         Ok(Ok(reply)) if reply.status == OK => Some(reply.body),
@@ -205,7 +213,9 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     if !is_owned_here(server, agent.uid) {
         return empty_reply(MISDIRECTED);
     }
-    let source = MessageSource { channel: Channel::ForwardedPoll, client: None, token: request.token };
+    let server_url = request.headers.iter().find(|(name, _)| **name == *SERVER_URL);
+    let server_url = server_url.and_then(|(_, url)| std::str::from_utf8(url).ok()).map(Arc::from);
+    let source = MessageSource { channel: Channel::ForwardedPoll, client: None, token: request.token, server_url };
     let reply = exchange::handle(server, &source, None, Ok(incoming));
     let (reply, _) = reply.resolve().await;
     if reply.is_claim_lost {

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use ampora_base::telemetry::names;
 use ampora_proto::capabilities::server::ANNOUNCED;
-use ampora_proto::session::{InstructionId, Outgoing};
+use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
 use ampora_proto::{frame, wire};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
-use ampora_raft::records::{AgentUpdate, Transport};
+use ampora_raft::records::{AgentUpdate, TelemetryOffer, Transport};
 use bytes::Bytes;
 
 use super::agent::Agent;
 use super::server::AgentServer;
+use super::source::MessageSource;
+use super::telemetry::offer::Destination;
 
 /// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
 /// (C-304 in `docs/conformance.md`).
@@ -37,21 +39,24 @@ pub struct EncodedMessage {
 pub struct WriteReceipt {
     agent: Arc<Agent>,
     offer: Option<[u8; 32]>,
+    /// The settings for own telemetry, and the offer in them as the fleet records it.
+    telemetry: Option<Box<(TelemetryChange, Option<Arc<TelemetryOffer>>)>>,
     instruction_ids: Vec<InstructionId>,
 }
 
-/// Attaches the body of an offer and frames the message. An oversized or unreadable offer is
-/// omitted, but the agent is still acknowledged (C-034, C-059).
+/// Attaches the body of an offer and the settings for own telemetry, and frames the message. An oversized or unreadable
+/// offer is omitted, but the agent is still acknowledged (C-034, C-059).
 pub async fn build(
     server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
-    transport: Transport,
-    outgoing: Outgoing,
+    source: &MessageSource,
+    mut outgoing: Outgoing,
 ) -> EncodedMessage {
-    let mut outgoing = outgoing;
+    let destination = Destination::of(server, source, agent, &outgoing);
+    let telemetry = destination.add_settings(agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        match server.offers.get(ConfigHash(hash), &server.consensus).await {
+        match server.offers.get(ConfigHash(hash), &server.consensus).await.map(|it| destination.complete_reader(it)) {
             Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
@@ -71,7 +76,7 @@ pub async fn build(
             }
         }
     }
-    frame_message(agent, transport, outgoing, body.as_ref())
+    frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
 }
 
 /// Frames a message for its transport.
@@ -80,15 +85,18 @@ pub(super) fn frame_message(
     transport: Transport,
     outgoing: Outgoing,
     body: Option<&Bytes>,
+    telemetry: Option<Arc<TelemetryOffer>>,
 ) -> EncodedMessage {
     let bytes = match transport {
         Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
         Transport::Http => frame::encode_http(&outgoing.message, body),
     };
-    let needs_receipt = outgoing.offer.is_some() || !outgoing.instruction_ids.is_empty();
+    let needs_receipt =
+        outgoing.offer.is_some() || outgoing.telemetry.is_some() || !outgoing.instruction_ids.is_empty();
     let receipt = needs_receipt.then(|| WriteReceipt {
         agent: agent.clone(),
         offer: outgoing.offer,
+        telemetry: outgoing.telemetry.map(|change| Box::new((change, telemetry))),
         instruction_ids: outgoing.instruction_ids,
     });
     EncodedMessage { bytes, receipt, is_claim_lost: false }
@@ -102,15 +110,22 @@ fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &
 pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let now = server.clock.boot_time();
     let agent = &receipt.agent;
+    let (change, sent_telemetry) = receipt.telemetry.map(|it| *it).unzip();
     agent.with(|state| {
+        if let Some(change) = change {
+            state.session.record_telemetry_written(change);
+        }
         state.session.record_written(receipt.offer, &receipt.instruction_ids, now);
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now)));
         }
         server.schedule(agent.uid, state.session.poll_timeout());
     });
-    let Some(hash) = receipt.offer else { return };
-    let update = AgentUpdate { sent_hash: Some(ConfigHash(hash)), ..AgentUpdate::default() };
+    let sent_hash = receipt.offer.or(change.and_then(|change| change.kept_hash)).map(ConfigHash);
+    if sent_hash.is_none() && sent_telemetry.is_none() {
+        return;
+    }
+    let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
     server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);
 }
 

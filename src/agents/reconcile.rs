@@ -47,7 +47,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     continue;
                 };
                 let deadline = agent.with(|state| {
-                    let is_unassigned = desired::update_session(&view.fleet, record, state);
+                    let is_unassigned = desired::update_session(&server, &view.fleet, record, state);
                     is_unassigned.then(|| state.session.poll_timeout()).flatten()
                 });
                 // If the configuration is no longer assigned, this timer ends any pending push.

@@ -11,7 +11,7 @@ use ampora_base::entropy::Entropy;
 use ampora_base::tasks::Tasks;
 use ampora_history::queue::HistoryQueue;
 use ampora_proto::identity::Aliases;
-use ampora_proto::session::{StoredState, still_unhealthy};
+use ampora_proto::session::{OwnTelemetry, StoredState, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{Fence, InstanceUid};
@@ -246,6 +246,8 @@ fn stored_state(record: &AgentRecord) -> StoredState {
         },
         failed_hash: config.failed_hash.map(|hash| hash.0),
         sent_hash: config.sent_hash.map(|hash| hash.0),
+        sent_telemetry: (record.course.telemetry.as_ref())
+            .map(|offer| OwnTelemetry { credential_tag: offer.credential_tag, has_logs: offer.has_logs }),
         custom_capabilities: record.custom_capability_names().map(ToString::to_string).collect(),
         has_more_custom_capabilities: record.has_more_custom_capabilities(),
         unhealthy: record

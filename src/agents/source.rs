@@ -21,6 +21,8 @@ pub struct MessageSource {
     pub client: Option<IpAddr>,
     /// The ID of the enrollment token; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
+    /// See [`ampora_opamp::ClientInfo::server_url`].
+    pub server_url: Option<Arc<str>>,
 }
 
 /// The path by which a message reaches a node.

@@ -330,6 +330,7 @@ impl TestAgent {
                 channel: Channel::Socket(ConnectionKey(connection), wake.clone()),
                 client: None,
                 token: None,
+                server_url: None,
             },
             wake,
             capabilities: CAPABILITIES,

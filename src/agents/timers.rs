@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::agent::POLLS;
 use super::server::AgentServer;
 use super::undescribed::UndescribedTracker;
-use super::{delivery, transitions};
+use super::{delivery, telemetry, transitions};
 
 /// The timer resolution, fine enough for deadlines that are given in seconds.
 const TICK: Duration = Duration::from_millis(250);
@@ -21,7 +21,7 @@ const REQUESTS_PER_TICK_MAX: usize = 4_096;
 /// more.
 const TICKS_PER_SWEEP: u32 = 20;
 
-/// Ticks between checks for agents without a description.
+/// Ticks between checks for agents without a description, and for log streams that have run out.
 const TICKS_PER_SECOND: u32 = 4;
 
 /// How long to wait for an agent to reconnect before abandoning instructions that are marked as sent but were never
@@ -48,6 +48,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
             undescribed.check(&server, server.clock.boot_time());
+            telemetry::offer::end_log_streams(&server);
         }
     }
 }

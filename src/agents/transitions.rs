@@ -103,7 +103,7 @@ fn begin_session(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionS
     recorder::record_connected(server, uid, state, fence, record);
     state.session.set_owned(true);
     if let Some(record) = record {
-        desired::update_session(&view.fleet, record, state);
+        desired::update_session(server, &view.fleet, record, state);
     }
     server.schedule(uid, state.session.poll_timeout());
     if let Some(socket) = &state.socket {

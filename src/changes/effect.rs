@@ -66,7 +66,8 @@ impl<'a> Comparison<'a> {
         let wall_time = self.before.agreed_wall_time(context.fleet_time).unwrap_or(context.wall_time);
         let groups = self.groups.iter().filter_map(|name| self.after.group(name));
         let notes = groups.flat_map(|group| [self.quarantine_note(group), self.variables_note(context, group)]);
-        let notes = notes.chain(self.started.iter().map(|rollout| self.retry_note(rollout)));
+        let notes =
+            notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
         Effect {
             changed: impact.changed,
             at_once: impact.at_once,
@@ -115,6 +116,18 @@ impl<'a> Comparison<'a> {
             format!("the files of {} have failed in {} before{consequence}", group_version(&rollout.to), group.name)
         })
     }
+}
+
+/// Tells what it means for collectors that a rollout switches telemetry.
+fn telemetry_note(rollout: &Rollout) -> Option<String> {
+    let (group, is_on) = (&rollout.group, rollout.to.telemetry);
+    let (switch, port) = if is_on {
+        ("on", "port 8888 closes, unless the configuration has `readers` of its own")
+    } else {
+        ("off", "port 8888 opens again")
+    };
+    (rollout.from.as_ref().is_some_and(|from| from.telemetry) != is_on)
+        .then(|| format!("telemetry is switched {switch} in {group}: its collectors restart, and {port}"))
 }
 
 fn started(rollout: &Rollout, wall_time: WallTime) -> StartedRollout {

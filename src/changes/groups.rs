@@ -1,10 +1,14 @@
 //! Validates the edit of a group.
 
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use ampora_collector::variables;
 use ampora_raft::proposal::{Assign, PutGroup};
 use ampora_raft::records::{Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{self as rest, GroupVersion};
 use ampora_rest::rollouts;
 use ampora_view::redact::REPLACEMENT;
@@ -39,7 +43,43 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
     };
     let (priority, variables) = (request.priority, request.variables);
-    Ok(PutGroup { name, revision, selector, priority, pace, plan, variables, assign, start: None })
+    let telemetry = request.telemetry.map(|switch| switch == Telemetry::On);
+    let addresses = request.addresses.map(normalize_addresses).transpose()?;
+    Ok(PutGroup {
+        name,
+        revision,
+        selector,
+        priority,
+        pace,
+        plan,
+        variables,
+        telemetry,
+        addresses,
+        assign,
+        start: None,
+    })
+}
+
+/// Checks that each address is `HOST` or `HOST:PORT`. Returns them in lower case, sorted and without duplicates.
+fn normalize_addresses(addresses: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, ChangeError> {
+    let is_valid = |address: &str| {
+        let (host, port) = address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, "1"));
+        let is_name =
+            !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+        let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        (is_name || ipv6.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())) && port.parse::<NonZeroU16>().is_ok()
+    };
+    if let Some(index) = addresses.iter().position(|address| !is_valid(address)) {
+        let detail = "an address must be HOST or HOST:PORT, without a scheme or a path";
+        return Err(ChangeError::invalid(format!("/addresses/{index}"), detail));
+    }
+    let distinct: BTreeSet<Arc<str>> = addresses.into_iter().map(|it| it.to_ascii_lowercase().into()).collect();
+    Ok(distinct.into_iter().collect())
+}
+
+/// Returns the name of the switch for telemetry in the API.
+pub fn telemetry_name(is_on: bool) -> Telemetry {
+    if is_on { Telemetry::On } else { Telemetry::Off }
 }
 
 /// Parses `NAME` or `NAME@NUMBER`.

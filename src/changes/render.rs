@@ -83,7 +83,9 @@ impl<'a> Renderer<'a> {
             let with_other_names = put.variables.take().filter(|values| !values.keys().eq(stored.keys()));
             put.variables = with_other_names.as_ref().map(hidden::variables);
         }
-        self.render(&put.name, &mut put.assign, put.variables.as_ref().unwrap_or(stored), stored).await
+        let telemetry = put.telemetry.unwrap_or_else(|| group.is_some_and(|group| group.telemetry));
+        let new = self.render(&put.name, &mut put.assign, put.variables.as_ref().unwrap_or(stored), stored).await?;
+        Ok(new.map(|new| RenderedVersion { version: new.version.with_telemetry(telemetry), ..new }))
     }
 
     /// Completes the target of a revert. A version that the group ran before returns with the values that it had then.

@@ -33,8 +33,8 @@ use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
 use super::components::{Component, ComponentKind};
 use super::tree::{self, SourceRange, YamlNode, YamlValue};
-use super::variables;
 use super::yaml::{self, SyntaxError};
+use super::{own_metrics, variables};
 
 /// Maximum number of findings in a report.
 pub const FINDINGS_MAX: usize = 100;
@@ -222,6 +222,9 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     signals::check(&outline, findings, &mut unchecked);
     extensions::check(&outline, findings);
     exposure::check(&outline, findings);
+    if let Some((location, text)) = own_metrics::find_conflict(root) {
+        findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with telemetry, {text}"));
+    }
     let pipelines = outline.pipelines.iter().map(|pipeline| Pipeline {
         name: pipeline.id.text.clone(),
         receivers: pipeline.receivers.to_strings(),

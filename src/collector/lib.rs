@@ -7,6 +7,7 @@ pub mod check;
 pub mod components;
 pub mod destinations;
 pub mod files;
+pub mod own_metrics;
 pub mod secrets;
 pub mod synopsis;
 mod tree;

@@ -23,6 +23,9 @@ pub struct ClientInfo {
     pub connection: u64,
     /// The token ID returned by [`AgentHandler::authenticate`]; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
+    /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
+    /// request names.
+    pub server_url: Option<Arc<str>>,
 }
 
 impl ClientInfo {

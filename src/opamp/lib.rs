@@ -15,6 +15,7 @@ mod memory;
 mod poll;
 mod reply;
 mod route;
+mod server_url;
 mod socket;
 mod wakeup_filter;
 mod websocket;

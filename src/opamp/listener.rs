@@ -28,7 +28,7 @@ use super::limits::{
     PENDING_BUSY, PENDING_MAX, SHARE_PERCENT,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
-use super::{memory, route};
+use super::{memory, route, server_url};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";
@@ -45,6 +45,7 @@ pub(super) struct OpampListener<A> {
     /// The admitted connections whose consumer is known, because they have sent a request.
     connections: SharedLimit,
     acceptor: ConnectionAcceptor,
+    public_url: Option<Arc<str>>,
     admission: Mutex<Admission>,
     client_limiters: Mutex<PerClientLimiter>,
     pending_slots: Arc<ConnectionSlots>,
@@ -63,6 +64,7 @@ impl<A: AgentHandler> OpampListener<A> {
             limits,
             tasks: tasks.clone(),
             acceptor,
+            public_url: config.opamp.public_url.as_deref().map(Arc::from),
             admission: Mutex::new(admission),
             client_limiters: Mutex::default(),
             pending_slots: ConnectionSlots::new(LISTENER, PENDING_MAX),
@@ -214,6 +216,12 @@ impl<A: AgentHandler> HttpConnection<A> {
     /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
         self.shared.acceptor.client_address(self.source_address, headers)
+    }
+
+    /// Returns the [URL by which the client of a request reaches the listener](ClientInfo::server_url).
+    pub(super) fn server_url<B>(&self, request: &http::Request<B>) -> Option<Arc<str>> {
+        let shared = &self.shared;
+        shared.public_url.clone().or_else(|| server_url::of_request(request, !shared.acceptor.is_plaintext()))
     }
 
     /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled

@@ -59,7 +59,7 @@ pub(super) async fn respond<A: AgentHandler>(
             return reply::denied(failure);
         }
     };
-    let info = ClientInfo { client, connection: connection.number, token };
+    let info = ClientInfo { client, connection: connection.number, token, server_url: connection.server_url(&request) };
     let permit = match connection.permit(&info) {
         Ok(permit) => permit,
         Err(refusal) => {

@@ -371,7 +371,8 @@ pub struct NewLogStream {
 pub struct LogStream {
     /// The time at which the stream ends. Null if none is open.
     pub until: Option<String>,
-    /// Whether the request restarts the collector now. Extending an open stream does not.
+    /// Whether the request restarts the collector now. Extending an open stream does not. The end of the stream, at
+    /// `until`, restarts it again.
     pub restarts: bool,
     pub dry_run: bool,
 }

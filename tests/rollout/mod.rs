@@ -4,6 +4,7 @@ mod changes;
 mod fleet;
 mod reports;
 mod stages;
+mod telemetry;
 mod webhook;
 
 use std::time::Duration;

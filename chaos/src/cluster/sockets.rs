@@ -18,6 +18,7 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         connection: number,
         token: None,
+        server_url: None,
     });
     let stopping = server.tasks.stopping();
     let close_reason = loop {

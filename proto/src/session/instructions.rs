@@ -92,6 +92,7 @@ impl Session {
         self.is_attached &= !moved;
         self.full_state_due = false;
         self.offers.connection_lost();
+        self.telemetry.messages_lost();
         let mut events = Vec::new();
         if let Some(instructions) = &mut self.instructions {
             if moved {

@@ -20,6 +20,7 @@ mod queue;
 mod report;
 mod sequence;
 mod stored;
+mod telemetry;
 
 use ampora_time::BootTime;
 use bytes::Bytes;
@@ -34,6 +35,8 @@ pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
 use sequence::{SequenceStep, SequenceTracker};
 pub use stored::StoredState;
+use telemetry::TelemetryState;
+pub use telemetry::{OwnTelemetry, TelemetryChange};
 
 use crate::InstanceUid;
 use crate::capabilities::agent;
@@ -97,6 +100,7 @@ pub struct Session {
     health_error: Option<Box<String>>,
     sequence: SequenceTracker,
     offers: OfferState,
+    telemetry: TelemetryState,
     /// Instructions that are queued or await their result. Most agents never have any.
     instructions: Option<Box<InstructionQueue>>,
 }
@@ -119,6 +123,7 @@ impl Session {
             health_error: stored.unhealthy.clone().map(Box::new),
             sequence: SequenceTracker::new(stored),
             offers: OfferState::new(stored),
+            telemetry: TelemetryState::new(stored.sent_telemetry),
             instructions: None,
         }
     }
@@ -148,6 +153,7 @@ impl Session {
         let went_back = last_number.is_some_and(|last| message.sequence_num <= last);
         if step == SequenceStep::Restart || step == SequenceStep::Gap && went_back {
             self.offers.process_restarted(self.recipient());
+            self.telemetry.agent_forgot();
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             if has_description && reports_status && self.offers.has_reported_hash() {
                 // A restarted agent that omits its configuration status has no configuration.
@@ -171,9 +177,11 @@ impl Session {
         let repeated = step == SequenceStep::Repeat;
         let components = self.components_digest_to_request(&message, context);
         let report = if repeated {
+            self.telemetry.messages_lost();
             None
         } else {
             self.offers.message_received();
+            self.telemetry.message_received();
             self.apply_report(&mut message, context.now)
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
@@ -196,14 +204,20 @@ impl Session {
         if let Some((id, custom)) = self.next_custom_message() {
             let mut message = outgoing::ack(uid);
             message.custom_message = Some(custom);
-            return Some(Outgoing { message, offer: None, instruction_ids: vec![id] });
+            return Some(Outgoing { message, offer: None, telemetry: None, instruction_ids: vec![id] });
         }
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
-        let hash = self.take_offer(now)?;
-        let instruction_ids = self.attach_pushes(hash, now);
-        Some(Outgoing { message: outgoing::ack(uid), offer: Some(hash), instruction_ids })
+        let offer = self.take_offer(now);
+        let telemetry = self.take_telemetry(offer.is_some());
+        let instruction_ids = offer.map(|hash| self.attach_pushes(hash, now)).unwrap_or_default();
+        (offer.is_some() || telemetry.is_some()).then(|| Outgoing {
+            message: outgoing::ack(uid),
+            offer,
+            telemetry,
+            instruction_ids,
+        })
     }
 
     /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
@@ -249,6 +263,7 @@ impl Session {
         }
         self.is_attached = false;
         self.offers.connection_lost();
+        self.telemetry.messages_lost();
         if let Some(instructions) = &mut self.instructions {
             instructions.connection_lost();
         }
@@ -315,6 +330,7 @@ impl Session {
             self.requested_components = None;
             self.full_state_due = false;
             self.offers.connection_lost();
+            self.telemetry.messages_lost();
             if let Some(instructions) = &mut self.instructions {
                 instructions.connection_lost();
             }
@@ -376,7 +392,8 @@ impl Session {
         if let Some(hash) = offer {
             instruction_ids.extend(self.attach_pushes(hash, now));
         }
-        Outgoing { message, offer, instruction_ids }
+        let telemetry = if may_instruct { self.take_telemetry(offer.is_some()) } else { None };
+        Outgoing { message, offer, telemetry, instruction_ids }
     }
 
     /// Returns `true` if messages other than replies can be sent.
@@ -388,7 +405,7 @@ impl Session {
         let id = self.instructions.as_mut()?.next_restart(now)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() });
-        Some(Outgoing { message, offer: None, instruction_ids: vec![id] })
+        Some(Outgoing { message, offer: None, telemetry: None, instruction_ids: vec![id] })
     }
 
     fn next_custom_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {

@@ -178,6 +178,13 @@ impl OfferState {
         self.desired
     }
 
+    /// Returns the desired hash if the agent has reported it or was offered it last.
+    pub(super) fn delivered(&self) -> Option<[u8; 32]> {
+        self.desired.filter(|hash| {
+            self.reported == ReportedHash::Hash(*hash) || self.offered.is_some_and(|offered| offered.hash == *hash)
+        })
+    }
+
     /// Sets the desired hash. A hash other than the failed one clears the recorded failure; `None` keeps it.
     pub(super) fn set_desired(&mut self, hash: Option<[u8; 32]>) {
         self.desired = hash;

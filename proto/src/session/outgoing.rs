@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{InstructionId, Report};
+use super::{InstructionId, Report, TelemetryChange};
 use crate::capabilities::server;
 use crate::wire;
 
@@ -14,10 +14,13 @@ pub(super) const REPORT_AVAILABLE_COMPONENTS: u64 = 0x2;
 /// A message to the agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outgoing {
-    /// The message, without `remote_config`.
+    /// The message, without `remote_config` and `connection_settings`.
     pub message: wire::ServerToAgent,
     /// The hash of the offer to append to the message.
     pub offer: Option<[u8; 32]>,
+    /// The settings for own telemetry to add to the message. Pass them to
+    /// [`super::Session::record_telemetry_written`] once the message is written.
+    pub telemetry: Option<TelemetryChange>,
     /// The instructions that this message carries or that its offer fulfils. Pass them to
     /// [`super::Session::record_written`] once the message is written.
     pub instruction_ids: Vec<InstructionId>,
@@ -77,5 +80,5 @@ pub(super) fn ack(uid: Bytes) -> wire::ServerToAgent {
 pub fn full_state_request(uid: Bytes) -> Outgoing {
     let mut message = ack(uid);
     message.flags |= REPORT_FULL_STATE;
-    Outgoing { message, offer: None, instruction_ids: Vec::new() }
+    Outgoing { message, offer: None, telemetry: None, instruction_ids: Vec::new() }
 }

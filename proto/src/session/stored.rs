@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::OwnTelemetry;
 use crate::wire;
 
 /// The stored data about an agent at the start of its session. It comes from the fleet, the cluster's replicated state.
@@ -23,6 +24,8 @@ pub struct StoredState {
     pub failed_hash: Option<[u8; 32]>,
     /// The last offer that was written to the agent (C-124).
     pub sent_hash: Option<[u8; 32]>,
+    /// The own telemetry that the agent was offered last, unless that was withdrawn (C-202).
+    pub sent_telemetry: Option<OwnTelemetry>,
     /// The custom capabilities that the agent announced last (C-246).
     pub custom_capabilities: Vec<String>,
     /// The agent announced more custom capabilities than are stored.

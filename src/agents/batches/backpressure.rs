@@ -111,6 +111,7 @@ mod tests {
                 client: CLIENT.into(),
                 connection: 1,
                 token: None,
+                server_url: None,
             });
             assert!(!socket.may_wait());
             for _ in 0..2 {
@@ -143,7 +144,7 @@ mod tests {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);
-            let client = ClientInfo { client: CLIENT.into(), connection: 1, token: None };
+            let client = ClientInfo { client: CLIENT.into(), connection: 1, token: None, server_url: None };
             let mut socket = AgentEndpoint::new(server.clone()).connect(client);
             socket.message(heartbeat(1)).await;
             server.batches.set_paused(true);

@@ -38,7 +38,8 @@ impl Poller {
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
         }
-        let client = ClientInfo { client: IpAddr::V4(Ipv4Addr::LOCALHOST), connection: 1, token: None };
+        let client =
+            ClientInfo { client: IpAddr::V4(Ipv4Addr::LOCALHOST), connection: 1, token: None, server_url: None };
         let endpoint = AgentEndpoint::new(server.clone());
         let polled = endpoint.poll(client, message.encode_to_vec().into());
         let reply = polled.await.ok()?;

@@ -8,7 +8,7 @@ use ampora_raft::records::Group;
 use ampora_rest::apply::{PlannedAction, PlannedChange, PlannedKind};
 use ampora_view::redact;
 
-use crate::groups::{group_version, pace_name};
+use crate::groups::{group_version, pace_name, telemetry_name};
 
 /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
 pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
@@ -52,6 +52,10 @@ pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values
             Some(_) => {}
         }
     }
+    // A new group mentions these settings only if they differ from the defaults.
+    let [old_flow, flow] = [old, Some(group)].map(flow_settings);
+    let changed = old_flow.into_iter().zip(flow).filter(|(old, new)| old != new);
+    lines.extend(changed.map(|((field, old), (_, new))| format!("{field}: {old} -> {new}")));
     let [old_plan, plan] = [old, Some(group)].map(|it| it.and_then(|it| Some(("plan", it.plan.as_ref()?))));
     let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
     lines.extend(differences(&old_plan, &plan).map(|(field, how)| format!("{field} {how}")));
@@ -70,6 +74,14 @@ fn group_settings(group: &Group) -> [(&'static str, String); 4] {
         ("priority", group.priority.to_string()),
         ("configuration", version.unwrap_or_else(|| "none".to_owned())),
         ("pace", pace_name(group.pace).to_string()),
+    ]
+}
+
+fn flow_settings(group: Option<&Group>) -> [(&'static str, String); 2] {
+    let addresses = group.map(|group| group.addresses.join(", ")).filter(|list| !list.is_empty());
+    [
+        ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
+        ("addresses", addresses.unwrap_or_else(|| "none".to_owned())),
     ]
 }
 

@@ -110,7 +110,12 @@ impl Planner<'_> {
         let mut request = self.request.clone();
         for DeclaredGroup { put, .. } in groups {
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
-                Some(old) => PutGroup { assign: Assign::Keep, variables: Some(old.variables.clone()), ..put.clone() },
+                Some(old) => PutGroup {
+                    assign: Assign::Keep,
+                    variables: Some(old.variables.clone()),
+                    telemetry: Some(old.telemetry),
+                    ..put.clone()
+                },
                 None => put.clone(),
             }));
         }
@@ -140,6 +145,8 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.pace.get_or_insert(Pace::SlowStart);
     put.plan.get_or_insert(None);
     put.variables.get_or_insert_default();
+    put.telemetry.get_or_insert(false);
+    put.addresses.get_or_insert_default();
     if put.assign == Assign::Keep {
         put.assign = Assign::Nothing;
     }
@@ -152,6 +159,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
         && put.plan.as_ref() == Some(&group.plan)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
+        && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))
         && release == group.assigned.as_ref()
 }
 

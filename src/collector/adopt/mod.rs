@@ -57,9 +57,14 @@ enum ReportForm {
 /// Converts the files that an agent reports into files that can be assigned to agents.
 ///
 /// Secrets of at least the certainty `threshold` become environment variables. With [`Certainty::Possible`], the result
-/// reveals nothing that redaction hides.
+/// reveals nothing that redaction hides. `telemetry_url` is the URL that the agent was offered for its own telemetry.
 #[must_use]
-pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels, threshold: Certainty) -> Adoption {
+pub fn adopt(
+    files: &[SourceFile<'_>],
+    labels: &RedactedLabels,
+    telemetry_url: Option<&str>,
+    threshold: Certainty,
+) -> Adoption {
     let mut adoption = Adoption::default();
     let find_file = |name| files.iter().find(|file| file.name == name);
     // A collector reports its parsed configuration in the unnamed file. If it also reports the raw file, use that.
@@ -79,7 +84,12 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels, threshold: Certa
         }
         let root = yaml::read(text.as_bytes()).ok().and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
-            Some(root) => adoption.convert_collector_config(root, source.name == RAW_FILE_NAME, labels),
+            Some(mut root) => {
+                if let Some(url) = telemetry_url {
+                    supervisor::remove_offered_telemetry(&mut root, url);
+                }
+                adoption.convert_collector_config(root, source.name == RAW_FILE_NAME, labels)
+            }
             None => {
                 adoption
                     .warnings

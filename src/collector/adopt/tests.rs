@@ -78,7 +78,7 @@ fn adopt_with(files: &[(&str, &str)], version: &str, threshold: Certainty) -> Ad
         ("service.version", version),
         ("zone", "eu-1"),
     ];
-    adopt(&files, &labels.map(|(name, value)| (name.into(), value.into())).into(), threshold)
+    adopt(&files, &labels.map(|(name, value)| (name.into(), value.into())).into(), None, threshold)
 }
 
 /// Returns [`REPORT`] with more components in a section.
@@ -194,4 +194,16 @@ fn values_of_the_host_are_named_in_warnings() {
     let decoded = ["processors", "endpoint", "folder", "include", "listen_address", "name", "place"];
     assert_eq!(settings(&[("", &report)]), decoded);
     assert_eq!(settings(&[("", "a: 1"), (RAW_FILE_NAME, &report)]), ["processors", "listen_address", "name"]);
+}
+
+#[test]
+fn the_offered_destination_is_removed() {
+    let reader = "{periodic: {exporter: {otlp: {endpoint: 'http://a:4320/v1/metrics'}}}}";
+    let body = format!(
+        "service: {{pipelines: {{logs: {{exporters: [debug]}}}}, telemetry: {{metrics: {{readers: [{reader}]}}}}}}"
+    );
+    let files = [SourceFile { name: "", body: body.as_bytes() }];
+    let has_it =
+        |url| adopt(&files, &RedactedLabels::new(), Some(url), Certainty::Likely).files[0].1.contains("metrics");
+    assert!(!has_it("http://a:4320") && has_it("http://b:4320"));
 }

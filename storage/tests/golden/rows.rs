@@ -78,12 +78,18 @@ fn version() -> Arc<Version> {
     })
 }
 
+pub(crate) fn telemetry_offer() -> Arc<TelemetryOffer> {
+    Arc::new(TelemetryOffer { url: "https://opamp.example".into(), credential_tag: 300, has_logs: true })
+}
+
 fn group(pace: Pace, admission: Admission) -> Arc<Group> {
     let release = |version| (pace == Pace::SlowStart).then(|| rollouts::release(version));
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
         priority: -7,
+        telemetry: true,
+        addresses: vec!["gateway.example:4317".into()],
         pace,
         plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
         variables: rollouts::variables(),
@@ -230,6 +236,8 @@ fn rows() -> Vec<Row> {
         at: FleetTime::from_ms(5_000),
     })));
     rows.extend(rollouts::rows());
+    let (until, until_wall) = (ampora_time::FleetTime::from_ms(5_000), ampora_time::WallTime::from_ms(6_000));
+    rows.push(Row::LogStream(Arc::new(LogStream { agent: uid(1), until, until_wall })));
     rows.push(Row::LastBackup(Arc::new(super::last_backup::RECORD)));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
@@ -310,6 +318,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Rollout(RolloutId(264)),
         RowKey::Release(ReleaseId([9; 16])),
         RowKey::StagedEdits(265, 266),
+        RowKey::LogStream(uid(1)),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -98,9 +98,9 @@ fn c_076_defined_bits() {
 
 fn c_077_announced_is_implemented() {
     let server = server::shared();
-    // The server offers remote configuration, and accepts status, effective configurations and package statuses.
+    // The server offers configurations and connection settings, and accepts status, effective configurations and packages.
     for via in BOTH {
-        assert_eq!(Agent::new(&server, via).hello().capabilities, 0x17);
+        assert_eq!(Agent::new(&server, via).hello().capabilities, 0x37);
     }
 }
 

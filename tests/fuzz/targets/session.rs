@@ -114,6 +114,7 @@ impl Harness {
             status: wire::RemoteConfigStatuses::try_from(i32::from(flags >> 6)).unwrap_or_default(),
             failed_hash: (flags & 16 != 0).then(|| input.hash()),
             sent_hash: (flags & 32 != 0).then(|| input.hash()),
+            sent_telemetry: None,
             custom_capabilities: (flags & 4 != 0).then(|| CUSTOM_CAPABILITY.to_owned()).into_iter().collect(),
             has_more_custom_capabilities: false,
             unhealthy: (flags & 64 != 0).then(|| "still unhealthy".to_owned()),

@@ -14,8 +14,8 @@ use ampora_proto::identity;
 use ampora_proto::wire::any_value::Value;
 use ampora_proto::wire::{
     AgentConfigFile, AgentConfigMap, AgentDescription, AgentDisconnect, AgentRemoteConfig, AgentToServer, AnyValue,
-    ComponentHealth, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses, ServerToAgent,
-    ServerToAgentFlags,
+    ComponentHealth, ConnectionSettingsOffers, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses,
+    ServerToAgent, ServerToAgentFlags,
 };
 use ampora_time::WallTime;
 use bytes::Bytes;
@@ -51,6 +51,8 @@ pub struct Agent {
     pub effective: Option<String>,
     /// Every offer that it received.
     pub offers: Vec<AgentRemoteConfig>,
+    /// Every offer of connection settings that it received.
+    pub settings: Vec<ConnectionSettingsOffers>,
     /// How often it was asked for its full state.
     pub full_states: usize,
     /// How often the server assigned it a new instance UID.
@@ -77,6 +79,7 @@ impl Agent {
             capabilities: reports | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND,
             effective: None,
             offers: Vec::new(),
+            settings: Vec::new(),
             full_states: 0,
             renamed: 0,
             restarts: 0,
@@ -292,6 +295,7 @@ impl Agent {
         let is_for_this_agent = [previous_uid, self.uid].iter().any(|uid| message.instance_uid == uid.as_bytes()[..]);
         assert!(is_for_this_agent, "a message for another agent: {message:?}");
         self.restarts += usize::from(message.command.is_some());
+        self.settings.extend(message.connection_settings.clone());
         if let Some(offer) = &message.remote_config {
             let is_same = self.offers.last().is_some_and(|last| last.config_hash == offer.config_hash);
             if !(is_same && std::mem::take(&mut self.resent_full_state)) {

@@ -8,6 +8,7 @@ mod offers;
 mod queue;
 mod replies;
 mod sequence;
+mod telemetry;
 mod vectors;
 
 use ampora_time::BootTime;
@@ -39,9 +40,11 @@ pub(super) struct Reply {
     /// The hash of the offered configuration.
     pub(super) offer: Option<[u8; 32]>,
     pub(super) restart: bool,
+    pub(super) telemetry: Option<TelemetryChange>,
 }
 
-pub(super) const ACK: Reply = Reply { full_state: false, components: false, offer: None, restart: false };
+pub(super) const ACK: Reply =
+    Reply { full_state: false, components: false, offer: None, restart: false, telemetry: None };
 pub(super) const FULL_STATE: Reply = Reply { full_state: true, ..ACK };
 pub(super) const COMPONENTS: Reply = Reply { components: true, ..ACK };
 pub(super) const RESTART: Reply = Reply { restart: true, ..ACK };
@@ -207,17 +210,21 @@ impl TestSession {
     fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
         if self.confirms_writes {
             self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now);
+            if let Some(change) = outgoing.telemetry {
+                self.session.record_telemetry_written(change);
+            }
         }
         let reply = Reply {
             full_state: outgoing.message.flags & 0x1 != 0,
             components: outgoing.message.flags & 0x2 != 0,
             offer: outgoing.offer,
+            telemetry: outgoing.telemetry,
             restart: outgoing.message.command.is_some(),
         };
         let restart = wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() };
         let expected = wire::ServerToAgent {
             instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
-            capabilities: 0x17,
+            capabilities: 0x37,
             flags: u64::from(reply.full_state) | u64::from(reply.components) << 1,
             command: reply.restart.then_some(restart),
             ..Default::default()

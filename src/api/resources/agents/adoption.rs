@@ -78,7 +78,8 @@ fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) 
     let labels = record.description.labels.iter();
     let labels = labels.map(|label| (Arc::clone(&label.key), redact::labelled(&label.key, &label.value)));
     let sources: Vec<_> = reported.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
-    let adopted = adopt(&sources, &labels.collect(), threshold);
+    let telemetry_url = record.course.telemetry.as_ref().map(|offer| &*offer.url);
+    let adopted = adopt(&sources, &labels.collect(), telemetry_url, threshold);
     let files = adopted.files.into_iter().map(|(index, body)| {
         let file = &reported[index];
         let content_type = match &*file.content_type {

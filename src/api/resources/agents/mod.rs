@@ -15,6 +15,7 @@ mod labels;
 mod list;
 #[cfg(test)]
 mod list_tests;
+mod log_stream;
 #[cfg(test)]
 mod manage_tests;
 mod past;
@@ -85,6 +86,7 @@ fn routes() -> Vec<Route> {
         report_route(Route::new(SHOW_EFFECTIVE_CONFIG, VIEWER, effective_config)).returns(200, "The reported files"),
         report_route(Route::new(SHOW_AGENT_HEALTH, VIEWER, health)).returns(200, "The health tree"),
         report_route(Route::new(SHOW_COMPONENTS, VIEWER, components)).returns(200, "The reported components"),
+        log_stream::route(),
         Route::new(LIST_AGENT_HISTORY, VIEWER, history::history)
             .description(
                 "Secrets are redacted. The history of a forgotten agent is retained for \

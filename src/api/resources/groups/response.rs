@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_changes::groups::{group_version, pace_name};
+use ampora_changes::groups::{group_version, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan};
@@ -17,8 +17,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let quarantined = fleet.quarantines(&group.name);
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
     let body = rest::Group {
-        addresses: Vec::new(),
-        telemetry: ampora_rest::flow::Telemetry::Off,
+        addresses: group.addresses.clone(),
+        telemetry: telemetry_name(group.telemetry),
         affected: counts.affected,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),

@@ -1,10 +1,15 @@
-//! Warnings about a group's selector, assignment and variables.
+//! Warnings about a group's selector, assignment, variables and telemetry.
 
+use ampora_base::tasks::heavy;
+use ampora_changes::groups::group_version;
+use ampora_collector::check::SourceFile;
+use ampora_collector::own_metrics;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, ReleaseRef, Role};
 
 use super::{kinds, named_files};
 use crate::Api;
+use crate::resources::configurations::read_files;
 
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;
@@ -15,8 +20,31 @@ pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> V
     let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
     let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
-    let warnings = [kinds::warning(fleet, group).await, unnamed_file_warning, variables_warning, labels_warning];
+    let telemetry_warning = telemetry_warning(api, group).await;
+    let warnings = [
+        kinds::warning(fleet, group).await,
+        unnamed_file_warning,
+        variables_warning,
+        telemetry_warning,
+        labels_warning,
+    ];
     warnings.into_iter().flatten().collect()
+}
+
+/// Returns a warning if a group asks for telemetry that its agents will not send.
+async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
+    if !group.telemetry {
+        return None;
+    }
+    let Some(release) = &group.assigned else {
+        return Some("telemetry takes effect only once the group has a configuration".to_owned());
+    };
+    let files = read_files(api, release.template).await.ok()?;
+    let conflict = heavy(move || {
+        let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
+        own_metrics::conflict(&sources)
+    });
+    Some(format!("in service::telemetry::metrics of {}, {}", group_version(release), conflict.await.ok()??))
 }
 
 /// Returns a warning if the group has values that no rollout brings to the agents which use them.

@@ -5,6 +5,7 @@ capabilities:
   accepts_remote_config: true
   accepts_restart_command: true
   reports_available_components: true
+  reports_own_logs: true
   # Supervisors before 0.161 also need:
   # reports_remote_config: true
 agent:

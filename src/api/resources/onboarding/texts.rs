@@ -18,7 +18,7 @@ test -s $file || tr -d '\\n' </proc/sys/kernel/random/uuid | sudo install -m 644
 
 const ADOPT_COMMANDS: &str = "\
 ampora agents adopt AGENT edge
-ampora groups put edge --selector host.name=AGENT --config edge";
+ampora groups put edge --selector host.name=AGENT --config edge --telemetry on";
 
 const DOCKERFILE: &str = "\
 FROM otel/opentelemetry-collector-contrib AS collector

@@ -117,8 +117,8 @@ fn parse_host_name(raw: &RawValue) -> Result<String, String> {
     Ok(name.to_owned())
 }
 
-/// Parses the URL of the dashboard, and returns it without a trailing slash.
-fn parse_public_url(raw: &RawValue) -> Result<String, String> {
+/// Parses the public URL of a listener, and returns it without a trailing slash.
+pub(super) fn parse_public_url(raw: &RawValue) -> Result<String, String> {
     parse_origin(raw, "https://ampora.example.com").map(|url| url.origin().ascii_serialization())
 }
 

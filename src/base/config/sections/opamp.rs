@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use super::{
     TlsSection,
-    listeners::{loopback, networks},
+    listeners::{loopback, networks, parse_public_url},
 };
 use crate::config::{
     key::section,
@@ -34,6 +34,9 @@ section! {
         listen: SocketAddr = loopback(4320) => address();
         /// The address that instructions for new agents use; port 443 implies TLS.
         advertise: Option<String> => host_and_port().or("the listener's address");
+        /// The URL at which collectors reach this listener, such as `https://opamp.example.com`. They send their own
+        /// telemetry there. An agent gets a new URL with its next configuration, or with `agents push`.
+        public_url: Option<String> => parsed("URL", parse_public_url).or("the address by which each agent connects");
         /// URL path of both transports.
         path: String = "/v1/opamp".into() => parsed("path", parse_url_path);
         /// Maximum size of a decompressed message, in both directions. A larger message gets close code 1009 or status

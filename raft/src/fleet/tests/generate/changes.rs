@@ -52,6 +52,8 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
             variables,
             assign,
             start,
+            telemetry: priority.map(|priority| priority % 2 != 0),
+            addresses: None,
         })
 }
 

@@ -1,0 +1,88 @@
+//! Finds the settings that keep a collector from sending its own metrics to Ampora.
+//!
+//! A supervisor adds the offered reader before it merges the configuration, and a list in the configuration replaces it.
+//! Such a list therefore needs a reader for Ampora of its own. That reader names `URL` and [`CREDENTIAL`], which the
+//! agent's owner replaces in each offer, so that no stored file contains a credential.
+
+use crate::check::{self, SourceFile};
+use crate::tree::{SourceRange, YamlNode};
+
+/// Stands for the URL to which the agent sends its metrics.
+const URL: &str = "${env:AMPORA_METRICS_URL}";
+/// Stands for the agent's credential.
+pub const CREDENTIAL: &str = "${env:AMPORA_METRICS_CREDENTIAL}";
+
+/// The keys above the settings of a collector's own metrics.
+pub(crate) const PATH: [&str; 3] = ["service", "telemetry", "metrics"];
+
+/// Returns the reader that sends the metrics to Ampora, as one line of YAML.
+fn ampora_reader() -> String {
+    let header = format!("{{name: Authorization, value: \"Bearer {CREDENTIAL}\"}}");
+    format!(
+        "{{periodic: {{exporter: {{otlp: {{protocol: http/protobuf, endpoint: \"{URL}\", headers: [{header}]}}}}}}}}"
+    )
+}
+
+/// Replaces `URL` and [`CREDENTIAL`] in a file.
+#[must_use]
+pub fn complete(text: &str, url: &str, credential: &str) -> String {
+    text.replace(URL, url).replace(CREDENTIAL, credential)
+}
+
+/// Returns a sentence that says why these files defeat the offer of own metrics and how to change that, if they do.
+#[must_use]
+pub fn conflict(files: &[SourceFile<'_>]) -> Option<String> {
+    find_conflict(&check::merged(files)?).map(|(_, text)| text)
+}
+
+/// Like [`conflict`], for merged files. Also returns the place of the setting.
+pub(crate) fn find_conflict(root: &YamlNode) -> Option<(SourceRange, String)> {
+    let metrics = root.at(&PATH)?;
+    let is_for_ampora = |reader: &YamlNode| {
+        reader.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(YamlNode::text) == Some(URL)
+    };
+    let level = metrics.get("level").filter(|level| level.text().is_some_and(|it| it.eq_ignore_ascii_case("none")));
+    let (setting, text) = if let Some(level) = level {
+        (level, "with `level: none`, Ampora gets no metrics of the collector: remove it".to_owned())
+    } else if metrics.is_null() {
+        (metrics, "an empty `metrics:` removes the reader that Ampora offers: remove the key".to_owned())
+    } else {
+        let readers = metrics.get("readers").filter(|readers| !readers.items().iter().any(is_for_ampora))?;
+        let reader = ampora_reader();
+        (readers, format!("these `readers` replace the one that Ampora offers: to have both, add `- {reader}`"))
+    };
+    Some((setting.location, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROMETHEUS_READER: &str = "{pull: {exporter: {prometheus: {host: localhost, port: 8888}}}}";
+
+    fn config(metrics: &str) -> String {
+        format!("service:\n  telemetry:\n    metrics: {metrics}\n")
+    }
+
+    fn conflict_of(metrics: &str) -> Option<String> {
+        conflict(&[SourceFile { name: "", body: config(metrics).as_bytes() }])
+    }
+
+    #[test]
+    fn settings_that_defeat_the_offer_are_named() {
+        assert!(conflict_of("{level: None}").unwrap().contains("level: none"));
+        assert!(conflict_of("").unwrap().contains("empty"));
+        assert!(conflict_of(&format!("{{readers: [{PROMETHEUS_READER}]}}")).unwrap().contains(&ampora_reader()));
+        assert_eq!(conflict_of("{level: detailed}"), None);
+    }
+
+    #[test]
+    fn the_proposed_reader_solves_the_conflict_and_holds_no_secret() {
+        let text = config(&format!("{{readers: [{PROMETHEUS_READER}, {}]}}", ampora_reader()));
+        let report = check::check(&[SourceFile { name: "", body: text.as_bytes() }]);
+        let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
+        assert!(!["own_metrics", "plain_secret", "invalid_yaml"].iter().any(|it| rules.contains(it)), "{rules:?}");
+        let completed = complete(&text, "http://a/v1/metrics", "key");
+        assert!(completed.contains("endpoint: \"http://a/v1/metrics\"") && completed.contains("\"Bearer key\""));
+    }
+}

@@ -1,0 +1,42 @@
+//! Finds the URL by which a client has reached the listener.
+//!
+//! The URL is only offered back to that client, so the headers of a proxy count whether or not the proxy is trusted.
+
+use std::sync::Arc;
+
+use http::Request;
+use http::uri::Authority;
+
+/// The maximum length of a host name with a port.
+const AUTHORITY_BYTES_MAX: usize = 259;
+
+/// Returns the scheme, host and port of a request; `None` if it names no valid host.
+pub(super) fn of_request<B>(request: &Request<B>, is_tls: bool) -> Option<Arc<str>> {
+    // Each proxy may append a value. The first one is that of the client.
+    let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.split(',').next()?.trim());
+    let is_tls = header("x-forwarded-proto").map_or(is_tls, |scheme| matches!(scheme, "https" | "wss"));
+    let host = header("x-forwarded-host").or_else(|| header("host"));
+    let host = host.or_else(|| request.uri().authority().map(Authority::as_str))?;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+    let is_valid = (1..=AUTHORITY_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
+    is_valid.then(|| [if is_tls { "https://" } else { "http://" }, host].concat().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_url_is_the_one_that_the_client_used() {
+        let url = |headers: &[(&str, &str)], is_tls| {
+            let request =
+                headers.iter().fold(Request::builder(), |request, (name, value)| request.header(*name, *value));
+            of_request(&request.body(()).unwrap(), is_tls)
+        };
+        assert_eq!(url(&[("host", "[::1]:4320")], true).unwrap(), "https://[::1]:4320".into());
+        let proxied = [("host", "node"), ("x-forwarded-host", "a.example, b"), ("x-forwarded-proto", "https")];
+        assert_eq!(url(&proxied, false).unwrap(), "https://a.example".into());
+        assert_eq!(url(&[("host", "user@a.example")], false), None);
+        assert_eq!(url(&[], false), None);
+    }
+}

@@ -1,0 +1,64 @@
+//! Tests of switching telemetry on and off, and of streaming a collector's log.
+
+use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
+use ampora_proto::wire::TelemetryConnectionSettings;
+use ampora_rest::flow::Telemetry;
+use ampora_rest::groups::PutGroup;
+use ampora_test_kit::requests::put_group;
+use ampora_test_kit::{Agent, Node};
+use serde_json::json;
+
+use super::fleet::GOOD_CONFIG;
+
+/// Waits for offer number `count`, and returns its endpoints for metrics and for logs.
+fn endpoints(agent: &mut Agent, count: usize) -> [String; 2] {
+    agent.wait_until("an offer of telemetry", |agent| agent.settings.len() >= count);
+    let offer = &agent.settings[count - 1];
+    let endpoint = |signal: &Option<TelemetryConnectionSettings>| signal.as_ref().unwrap().destination_endpoint.clone();
+    [endpoint(&offer.own_metrics), endpoint(&offer.own_logs)]
+}
+
+#[test]
+fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
+    let node = @@NODE@@;
+    let address = @@ADDR@@;
+    let [metrics, logs] = ["metrics", "logs"].map(|signal| format!("http://{address}/v1/{signal}"));
+    let (mut agent, mut incapable) = (Agent::new("edge"), Agent::connected("edge", address));
+    agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_OWN_LOGS;
+    agent.connect(address);
+    agent.hello();
+    node.assign_to("edge", "*", GOOD_CONFIG);
+    for agent in [&mut agent, &mut incapable] {
+        agent.wait_for_offers(1);
+        agent.apply();
+        node.until_agent(agent.uid, "the confirmation", ampora_test_kit::runs_desired);
+    }
+    let stream_path = format!("{}/logs", agent.path());
+    node.post(&stream_path, &json!({"seconds": 1})).expect_problem(409, "lacks_capability");
+
+    let group = node.call(&put_group("edge", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }));
+    let effect = group.effect.unwrap();
+    assert!(effect.changed == 1 && effect.notes.concat().contains("port 8888 closes"), "{effect:?}");
+    assert_eq!(endpoints(&mut agent, 1), [metrics.as_str(), ""]);
+
+    let header = &agent.settings[0].own_metrics.as_ref().unwrap().headers.as_ref().unwrap().headers[0];
+    let credential = header.value.strip_prefix("Bearer ").unwrap().to_owned();
+    agent.effective = Some(format!("echo: {credential}"));
+    agent.apply();
+    let raw_path = format!("{}/effective-config?raw=true", agent.path());
+    let raw = node.until(&raw_path, "the report", |body| body.to_string().contains("echo"));
+    assert!(!raw.to_string().contains(&credential));
+
+    agent.poll_at(address);
+    node.until_agent(agent.uid, "the switch", ampora_test_kit::runs_desired);
+    assert_eq!(node.post(&stream_path, &json!({"seconds": 3600})).expect_success()["restarts"], true);
+    assert_eq!(endpoints(&mut agent, 2), [metrics.as_str(), &logs]);
+    assert_eq!(node.post(&stream_path, &json!({"seconds": 1})).expect_success()["restarts"], false);
+    assert_eq!(endpoints(&mut agent, 3), [metrics.as_str(), ""]);
+    assert_eq!(agent.settings[2], agent.settings[0]);
+
+    assert_eq!(node.post("/groups/edge/revert", &json!({})).expect_success()["telemetry"], "off");
+    assert_eq!(endpoints(&mut agent, 4), ["", ""]);
+    incapable.listen();
+    assert_eq!((agent.offers.len(), incapable.offers.len(), incapable.settings.len()), (1, 1, 0));
+}
