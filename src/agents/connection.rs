@@ -247,7 +247,6 @@ impl AgentSocket {
         let outgoing = agent.next_unsolicited(self.source.connection(), now)?;
         // More pushes may be queued.
         self.wake.wake_for(uid);
-        let transport = self.source.transport();
         let push = outgoing::build(&self.server, &agent, &self.source, outgoing).await;
         self.keep_receipt(push.receipt);
         Some(Push::Message(push.bytes))

@@ -5,10 +5,11 @@ use ampora_proto::wire::TelemetryConnectionSettings;
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::PutGroup;
 use ampora_test_kit::requests::put_group;
-use ampora_test_kit::{Agent, Node};
+use ampora_test_kit::{Agent, runs_desired};
 use serde_json::json;
 
 use super::fleet::GOOD_CONFIG;
+use crate::AMPORA;
 
 /// Waits for offer number `count`, and returns its endpoints for metrics and for logs.
 fn endpoints(agent: &mut Agent, count: usize) -> [String; 2] {
@@ -20,8 +21,8 @@ fn endpoints(agent: &mut Agent, count: usize) -> [String; 2] {
 
 #[test]
 fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
-    let node = @@NODE@@;
-    let address = @@ADDR@@;
+    let node = AMPORA.start(&[]);
+    let address = node.opamp_addr;
     let [metrics, logs] = ["metrics", "logs"].map(|signal| format!("http://{address}/v1/{signal}"));
     let (mut agent, mut incapable) = (Agent::new("edge"), Agent::connected("edge", address));
     agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_OWN_LOGS;
@@ -31,7 +32,7 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     for agent in [&mut agent, &mut incapable] {
         agent.wait_for_offers(1);
         agent.apply();
-        node.until_agent(agent.uid, "the confirmation", ampora_test_kit::runs_desired);
+        node.until_agent(agent.uid, "the confirmation", runs_desired);
     }
     let stream_path = format!("{}/logs", agent.path());
     node.post(&stream_path, &json!({"seconds": 1})).expect_problem(409, "lacks_capability");
@@ -49,13 +50,15 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     let raw = node.until(&raw_path, "the report", |body| body.to_string().contains("echo"));
     assert!(!raw.to_string().contains(&credential));
 
-    agent.poll_at(address);
-    node.until_agent(agent.uid, "the switch", ampora_test_kit::runs_desired);
+    agent.connect(address);
+    agent.hello();
+    node.until_agent(agent.uid, "the switch", runs_desired);
     assert_eq!(node.post(&stream_path, &json!({"seconds": 3600})).expect_success()["restarts"], true);
     assert_eq!(endpoints(&mut agent, 2), [metrics.as_str(), &logs]);
     assert_eq!(node.post(&stream_path, &json!({"seconds": 1})).expect_success()["restarts"], false);
     assert_eq!(endpoints(&mut agent, 3), [metrics.as_str(), ""]);
     assert_eq!(agent.settings[2], agent.settings[0]);
+    assert_ne!(agent.settings[1].hash, agent.settings[0].hash);
 
     assert_eq!(node.post("/groups/edge/revert", &json!({})).expect_success()["telemetry"], "off");
     assert_eq!(endpoints(&mut agent, 4), ["", ""]);

@@ -221,6 +221,7 @@ fn proposals() -> Vec<Proposal> {
     samples.push(super::last_backup::proposal());
     samples.extend(changes::browser_sessions());
     samples.push(super::silence::proposal());
+    samples.push(ampora_raft::proposal::StreamLogs { agent: uid(1), seconds: 300 }.into());
     samples.extend(super::regions::proposals());
     samples.extend(access::tokens());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {

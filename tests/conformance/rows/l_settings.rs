@@ -1,34 +1,84 @@
-//! Groups L (connection settings) and M (credentials): not supported yet.
+//! Groups L (connection settings), which only own telemetry uses, and M (credentials), which is not supported yet.
 
-use crate::row::{Row, open};
+use crate::row::{Row, elsewhere, open};
 
-const SETTINGS: &str = "connection settings are not offered yet (a later step)";
+const SETTINGS: &str = "only settings for own telemetry are offered, and without TLS or proxy settings";
+const STATUS: &str = "supervisors report no status for own telemetry, so the server remembers its offer instead";
 const CREDENTIALS: &str = "credentials are not issued to agents yet (a later step)";
 
 pub(crate) const ROWS: &[Row] = &[
-    open!(
+    elsewhere!(
         143,
         "may",
         "Each kind of connection settings is sent only to agents with the matching capability.",
-        SETTINGS
+        "proto/src/session/tests/telemetry.rs",
+        ["signals_need_their_capabilities"]
     ),
-    open!(144, "derived", "If no kind applies to the agent, connection settings stay unset.", SETTINGS),
-    open!(145, "must", "The hash is set and covers all settings of the agent, including omitted ones.", SETTINGS),
-    open!(146, "derived", "The hash is the same on every node and after a restart.", SETTINGS),
-    open!(147, "derived", "The hash changes whenever anything in the offer changes.", SETTINGS),
-    open!(148, "MUST", "The settings are offered if the reported hash differs from their hash.", SETTINGS),
+    elsewhere!(
+        144,
+        "derived",
+        "If no kind applies to the agent, connection settings stay unset.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    elsewhere!(
+        145,
+        "must",
+        "The hash is set and covers all settings of the agent, including omitted ones.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
     open!(
+        146,
+        "derived",
+        "The hash is the same on every node and after a restart.",
+        "the hash is that of the settings, and no test compares it across nodes"
+    ),
+    elsewhere!(
+        147,
+        "derived",
+        "The hash changes whenever anything in the offer changes.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    open!(148, "MUST", "The settings are offered if the reported hash differs from their hash.", STATUS),
+    elsewhere!(
         149,
         "derived",
         "An absent status is unknown, not different, so the server remembers what it has offered.",
-        SETTINGS
+        "proto/src/session/tests/telemetry.rs",
+        ["an_offer_is_repeated_only_if_the_agent_may_lack_it"]
     ),
-    open!(150, "SHOULD NOT", "Unchanged settings are not repeated.", SETTINGS),
-    open!(151, "derived", "An offer carries all settings that apply to the agent.", SETTINGS),
-    open!(152, "derived", "The status is stored for each hash, and a failed hash is not offered again.", SETTINGS),
-    open!(153, "derived", "A status for an older hash does not apply to the newer one.", SETTINGS),
-    open!(154, "derived", "OffersConnectionSettings is announced while settings are offered.", SETTINGS),
-    open!(155, "derived", "Headers may repeat a key; their values are secrets.", SETTINGS),
+    elsewhere!(
+        150,
+        "SHOULD NOT",
+        "Unchanged settings are not repeated.",
+        "proto/src/session/tests/telemetry.rs",
+        ["an_offer_is_repeated_only_if_the_agent_may_lack_it"]
+    ),
+    elsewhere!(
+        151,
+        "derived",
+        "An offer carries all settings that apply to the agent.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    open!(152, "derived", "The status is stored for each hash, and a failed hash is not offered again.", STATUS),
+    open!(153, "derived", "A status for an older hash does not apply to the newer one.", STATUS),
+    elsewhere!(
+        154,
+        "derived",
+        "OffersConnectionSettings is announced while settings are offered.",
+        "tests/conformance/rows/g_capabilities.rs",
+        ["c_077_announced_is_implemented"]
+    ),
+    elsewhere!(
+        155,
+        "derived",
+        "Headers may repeat a key; their values are secrets.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
     open!(156, "MUST", "Certificates and keys are PEM and complete.", SETTINGS),
     open!(157, "derived", "A certificate in use is repeated when other settings change.", SETTINGS),
     open!(158, "SHOULD", "Omitted TLS and proxy settings do not change those of the agent.", SETTINGS),

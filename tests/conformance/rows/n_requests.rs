@@ -1,9 +1,8 @@
-//! Groups N (certificate requests) and O (the agents' own telemetry): not supported yet.
+//! Groups N (certificate requests), which is not supported yet, and O (the agents' own telemetry).
 
-use crate::row::{Row, open};
+use crate::row::{Row, elsewhere, open};
 
 const REQUESTS: &str = "certificate requests are not handled, and 0x40 is not announced (a later step)";
-const TELEMETRY: &str = "own telemetry is not offered yet (a later step)";
 
 pub(crate) const ROWS: &[Row] = &[
     open!(180, "derived", "The capability 0x40 is announced only if certificate requests are handled.", REQUESTS),
@@ -32,13 +31,53 @@ pub(crate) const ROWS: &[Row] = &[
         197,
         "SHOULD",
         "If there is a telemetry backend, the first message contains the settings for own telemetry.",
-        TELEMETRY
+        "the offer restarts a collector, so it comes with the release of a group that has telemetry"
     ),
-    open!(198, "SHOULD", "Telemetry settings are sent again when the destination changes.", TELEMETRY),
-    open!(199, "SHOULD NOT", "Telemetry settings are not sent again while unchanged.", TELEMETRY),
-    open!(200, "MUST", "The endpoint is a full OTLP/HTTP URL with its path.", TELEMETRY),
-    open!(201, "SHOULD", "The endpoint is https.", TELEMETRY),
-    open!(202, "derived", "Telemetry settings are not sent again after a restart of the server.", TELEMETRY),
-    open!(203, "derived", "A signal is only switched off explicitly.", TELEMETRY),
-    open!(204, "SHOULD", "Telemetry carries the attributes that identify the agent.", TELEMETRY),
+    elsewhere!(
+        198,
+        "SHOULD",
+        "Telemetry settings are sent again when the destination changes.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    elsewhere!(
+        199,
+        "SHOULD NOT",
+        "Telemetry settings are not sent again while unchanged.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    elsewhere!(
+        200,
+        "MUST",
+        "The endpoint is a full OTLP/HTTP URL with its path.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    open!(
+        201,
+        "SHOULD",
+        "The endpoint is https.",
+        "the scheme is that of `opamp.public_url`, or the one by which the agent connects"
+    ),
+    elsewhere!(
+        202,
+        "derived",
+        "Telemetry settings are not sent again after a restart of the server.",
+        "proto/src/session/tests/telemetry.rs",
+        ["an_offer_is_repeated_only_if_the_agent_may_lack_it"]
+    ),
+    elsewhere!(
+        203,
+        "derived",
+        "A signal is only switched off explicitly.",
+        "tests/rollout/telemetry.rs",
+        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+    ),
+    open!(
+        204,
+        "SHOULD",
+        "Telemetry carries the attributes that identify the agent.",
+        "a duty of agents; the server identifies the sender by its credential"
+    ),
 ];

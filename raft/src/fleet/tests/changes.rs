@@ -11,6 +11,7 @@ mod records;
 mod restore;
 mod revert;
 mod steps;
+mod telemetry;
 mod trials;
 mod variables;
 

@@ -2,6 +2,7 @@
 
 use ampora_base::tasks::heavy;
 use ampora_changes::groups::group_version;
+use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
 use ampora_raft::fleet::Fleet;
@@ -9,7 +10,6 @@ use ampora_raft::records::{Group, ReleaseRef, Role};
 
 use super::{kinds, named_files};
 use crate::Api;
-use crate::resources::configurations::read_files;
 
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;

@@ -1,0 +1,86 @@
+//! Tests that telemetry is part of a release, and the streams of agents' logs.
+
+use super::*;
+use crate::proposal::StreamLogs;
+use crate::records::TelemetryOffer;
+
+fn switch_on() -> PutGroup {
+    PutGroup { name: "g".into(), telemetry: Some(true), pace: Some(Pace::SlowStart), ..PutGroup::default() }
+}
+
+impl Log {
+    /// Returns a log in which slow start switches telemetry on. Only agent 1 can send it, and has been offered it.
+    fn switching() -> Self {
+        let mut log = Self::settled();
+        let capabilities = Some(log.agent(1).capabilities | 0xc0);
+        log.update(1, AgentUpdate { capabilities, ..AgentUpdate::default() });
+        log.put(switch_on()).unwrap();
+        assert!(log.step(OPEN));
+        assert!(!log.agent(1).runs(&log.newest().to) && log.agent(2).runs(&log.newest().to));
+        log.offer_telemetry(Some(1), false);
+        log
+    }
+
+    fn offer_telemetry(&mut self, version: Option<u8>, has_logs: bool) {
+        let offer = Arc::new(TelemetryOffer { url: "http://a".into(), credential_tag: 0, has_logs });
+        let sent_hash = version.map(hash);
+        self.update(1, AgentUpdate { sent_hash, sent_telemetry: Some(Some(offer)), ..AgentUpdate::default() });
+    }
+
+    fn desires_telemetry(&self) -> bool {
+        self.fleet.desired(self.agent(1)).version.unwrap().telemetry
+    }
+}
+
+#[test]
+fn a_switch_is_a_trial_and_a_failure_of_the_same_files_ends_it() {
+    let mut log = Log::switching();
+    assert!(log.agent(1).runs(&log.newest().to) && log.desires_telemetry());
+    assert_eq!(log.agent(1).trial().unwrap().way_back, log.newest().from.map(|from| from.id));
+    log.report_status(1, 1, ConfigStatus::Failed);
+    assert!(!log.desires_telemetry());
+}
+
+#[test]
+fn a_revert_switches_telemetry_back() {
+    let mut log = Log::switching();
+    log.change(revert(None)).unwrap();
+    assert!(!log.group().telemetry && !log.desires_telemetry());
+}
+
+#[test]
+fn a_switch_does_not_offer_quarantined_files_again() {
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    log.fail_offer(1, 2);
+    assert!(log.step(STOP));
+    assert_eq!(log.quarantined("g"), [2]);
+    log.put(switch_on()).unwrap();
+    assert_eq!((log.newest().to.version, log.newest().to.telemetry), (1, true));
+}
+
+#[test]
+fn the_restarts_of_a_log_stream_are_not_bad_health() {
+    let mut log = Log::switching();
+    for has_logs in [false, true, false, true] {
+        log.offer_telemetry(None, has_logs);
+        log.report_health(1, false);
+        log.report_health(1, true);
+    }
+    let trial = log.agent(1).trial().unwrap();
+    assert_eq!((trial.bad_health.episodes, trial.bad_health.past_ms, &trial.failure), (0, 0, &None));
+}
+
+#[test]
+fn a_log_stream_needs_the_capability_and_ends_by_itself() {
+    let mut log = Log::switching();
+    let mut stream = |n, seconds| {
+        let proposal = Proposal::from(StreamLogs { agent: uid(n), seconds });
+        log.outcome(proposal.by_operator("".into())).check()
+    };
+    assert_eq!(stream(2, 60), Err(Rejection::LacksCapability));
+    assert!(stream(1, 3601).is_err());
+    assert_eq!(stream(1, 60), Ok(()));
+    let now = log.fleet.meta().fleet_time;
+    assert!(log.fleet.log_stream(uid(1), now + 59_999).is_some());
+    assert!(log.fleet.log_stream(uid(1), now + 60_000).is_none());
+}
