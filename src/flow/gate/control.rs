@@ -44,17 +44,18 @@ impl<'a> Control<'a> {
         late > 0 && late * 2 >= reported().count()
     }
 
-    pub(super) fn compare(self, loss: &Loss) -> Comparison {
+    /// Compares at the place of a loss that has lasted for at least `lasted_ms`.
+    pub(super) fn compare(self, loss: &Loss, lasted_ms: u64) -> Comparison {
         if !self.0.iter().any(|agent| agent.is_fresh() || agent.is_awaited() || agent.past.is_some()) {
             Comparison::Absent
         } else if loss.cause == Cause::Silent {
             self.compare_reception(loss)
         } else {
-            self.compare_delivery(loss)
+            self.compare_delivery(loss, lasted_ms)
         }
     }
 
-    fn compare_delivery(self, loss: &Loss) -> Comparison {
+    fn compare_delivery(self, loss: &Loss, lasted_ms: u64) -> Comparison {
         let signal = loss.signal;
         let (mut active, mut suffering, mut delivering) = (0, 0, [0; 2]);
         for evidence in self.reporting() {
@@ -67,13 +68,15 @@ impl<'a> Control<'a> {
             // If the old release has the same exporter, only that exporter speaks for its backend.
             let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
             let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
+            let is_recent = evidence.age_ms.is_some_and(|ms| ms.saturating_add(process.lengths_ms[0]) <= lasted_ms);
             for (interval, agents) in delivering.iter_mut().enumerate().take(intervals) {
                 let sent =
                     same.map_or(process.counts(signal, interval).sent, |same| same.steps[interval].passed.into());
-                *agents += usize::from(sent > 0 && !suffers);
+                *agents += usize::from(sent > 0 && !suffers && (is_recent || interval > 0));
             }
         }
-        // Agents export at different moments. Two intervals are sure to overlap the time of the loss.
+        // Agents export at different moments. A delivery in the latest interval shows that no outage began with the
+        // loss, and one in the interval before shows that none has just ended.
         match delivering {
             _ if suffering * 10 > active => Comparison::Suffers,
             [0, _] | [_, 0] => Comparison::Unknown,

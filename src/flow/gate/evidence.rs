@@ -6,7 +6,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    loss::SUFFERING_PERCENT,
+    loss::{Cause, Loss, SUFFERING_PERCENT},
     process::{Component, Process},
     sample::Kind,
     signal::{PerSignal, Signal},
@@ -68,6 +68,20 @@ impl Evidence {
     pub(super) fn has_missed_an_export(&self) -> bool {
         let lengths_ms = &self.process.lengths_ms[..self.process.intervals()];
         lengths_ms.iter().chain(&self.age_ms).any(|gap_ms| gap_ms / 3 > self.interval_ms / 2)
+    }
+
+    /// Returns the least time for which a confirmed loss has lasted. It may have begun just before an export.
+    pub(super) fn lasted_ms(&self, loss: &Loss) -> u64 {
+        let process = &self.process;
+        let is_silent = |exporter: &Component| exporter.steps[2].passed == 0 && exporter.steps[2].queue > 0;
+        let in_all_intervals = match loss.cause {
+            Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
+            Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
+            // No outage of a backend looks like these under irregular traffic.
+            Cause::Backlog | Cause::Filtered | Cause::Missing | Cause::Silent => return u64::MAX,
+        };
+        let lengths_ms = &process.lengths_ms[..=usize::from(in_all_intervals)];
+        lengths_ms.iter().chain(&self.age_ms).fold(0, |sum, ms| sum.saturating_add(*ms))
     }
 
     /// Returns whether a new owner may still be waiting for the agent's next export.

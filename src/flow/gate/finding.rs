@@ -60,12 +60,14 @@ impl Case<'_> {
     pub(super) fn finding(&self) -> Finding {
         let is_complete = self.intervals == INTERVALS && self.evidence.uptime_ms >= RECONNECT_MS;
         let (latest, before) = (self.loss(0, LOSING_PERCENT), self.loss(1, LOSING_PERCENT));
+        let is_backlog = |loss: &Loss| loss.cause == Cause::Backlog;
         // Without later traffic, nothing contradicts a loss.
         let last_busy = (0..self.intervals).find(|interval| self.had_traffic(*interval));
         let lingering = last_busy.and_then(|interval| self.process().loss(self.signal, interval, LOSING_PERCENT));
         match (latest, before, self.silence()) {
-            (Some(loss), Some(_), _) => Finding::Loses(loss),
-            (Some(loss), None, _) => Finding::Suspect(loss),
+            // A short outage can leave a backlog in one interval and stop the exporter in the other.
+            (Some(loss), Some(before), _) if is_backlog(&loss) == is_backlog(&before) => Finding::Loses(loss),
+            (Some(loss), _, _) => Finding::Suspect(loss),
             (None, _, Some(loss)) if is_complete => Finding::Loses(loss),
             (None, _, Some(loss)) if self.intervals > 1 => Finding::Suspect(loss),
             _ if let Some(loss) = lingering => Finding::Suspect(loss),
@@ -119,22 +121,25 @@ impl Case<'_> {
         Some(exporter.items as f64 / past.items(Kind::Receiver, self.signal) as f64)
     }
 
-    fn was_steady(&self) -> bool {
-        self.past().is_some_and(|past| past.of_kind(Kind::Receiver, self.signal).any(|receiver| receiver.steady))
+    /// Returns whether traffic was steady in the past, and is about the same in all known intervals.
+    fn is_steady(&self) -> bool {
+        let accepted = || (0..self.intervals).map(|interval| self.process().counts(self.signal, interval).accepted);
+        accepted().min().zip(accepted().max()).is_some_and(|(least, most)| least >= most - most / 4)
+            && self.past().is_some_and(|past| past.of_kind(Kind::Receiver, self.signal).any(|receiver| receiver.steady))
     }
 
     /// Finds a queue that grows under steady traffic. Under bursts, a growing queue is doing its job.
     fn backlog(&self, interval: usize) -> Option<Loss> {
-        let [later, earlier] = [interval, interval + 1].map(|i| self.process().counts(self.signal, i).accepted);
-        if !self.was_steady() || later.abs_diff(earlier) > later / 4 {
+        if !self.is_steady() {
             return None;
         }
+        let accepted = self.process().counts(self.signal, interval).accepted;
         let behind = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
             let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
             let share =
                 self.past_share_of(&exporter.id).map_or_else(|| self.expected_share(), |share| share * self.kept);
             let grows = before.queue >= exporter.queue_capacity / 50 && before.queue > 0 && step.queue > before.queue;
-            grows && falls_short(step.passed.into(), later.min(earlier), share, 0.75)
+            grows && falls_short(step.passed.into(), accepted, share, 0.75)
         });
         behind.map(|exporter| Loss::at(exporter, Cause::Backlog))
     }
@@ -146,7 +151,7 @@ impl Case<'_> {
         let waiting = process.of(Kind::Exporter, self.signal).find(|exporter| exporter.steps[interval].queue > 0);
         // Processors count at once. If they explain the gap and no burst is queued, there is no delay to allow for.
         let explained = later.filtered > 0 && (later.filtered + later.sent) as f64 >= later.accepted as f64 * 0.9;
-        let is_drained = waiting.is_none() || self.was_steady();
+        let is_drained = waiting.is_none() || self.is_steady();
         let filtered = explained && is_drained && falls_short(later.exported(), later.accepted, share, 0.5);
         if !filtered && !falls_short(later.exported() + earlier.exported(), earlier.accepted, share, 0.5) {
             return None;

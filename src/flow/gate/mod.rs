@@ -188,7 +188,8 @@ impl Gate<'_> {
         }
         let (affected, active) = (confirmed.len() + suspected.len(), confirmed.len() + suspected.len() + delivering);
         let loss = commonest(&confirmed).or_else(|| commonest(&suspected)).filter(|_| affected >= delivering)?;
-        let comparison = match self.control.compare(loss) {
+        let lasted_ms = self.affected(signal).map(|evidence| evidence.lasted_ms(loss)).min().unwrap_or(0);
+        let comparison = match self.control.compare(loss, lasted_ms) {
             Comparison::Absent if self.suffered_before(signal) => Comparison::Suffers,
             // Senders that have stopped for all agents are no fault of a backend.
             Comparison::Suffers if loss.cause == Cause::Silent => return None,
@@ -209,7 +210,7 @@ impl Gate<'_> {
             }
             Comparison::Unknown => (
                 Verdict::Suspect,
-                format!("The new version may lose {signal}: {place}. The old version has no traffic to compare with."),
+                format!("The new version may lose {signal}: {place}. The old version gives no comparison yet."),
             ),
             Comparison::Absent => (
                 Verdict::Losing,
@@ -226,17 +227,18 @@ impl Gate<'_> {
         Some(Ruling { verdict, may_roll_back, text, loss: Some(loss.clone()) })
     }
 
-    /// Returns whether most agents that lose a signal already lost it before the offer.
-    fn suffered_before(&self, signal: Signal) -> bool {
-        let affected = self.new.iter().zip(self.votes).filter(|(_, vote)| {
+    /// Returns the evidence of the agents that lose a signal, or seem to.
+    fn affected(&self, signal: Signal) -> impl Iterator<Item = &Evidence> {
+        let affected = self.new.iter().zip(self.votes).filter(move |(_, vote)| {
             vote.findings().any(|(of, found)| of == signal && matches!(found, Finding::Loses(_) | Finding::Suspect(_)))
         });
-        let (mut all, mut before) = (0, 0);
-        for (canary, _) in affected {
-            all += 1;
-            before += usize::from(canary.evidence.past.as_ref().is_some_and(|past| past.suffered[signal]));
-        }
-        before * 2 > all
+        affected.map(|(canary, _)| &canary.evidence)
+    }
+
+    /// Returns whether most agents that lose a signal already lost it before the offer.
+    fn suffered_before(&self, signal: Signal) -> bool {
+        let suffered = |evidence: &&Evidence| evidence.past.as_ref().is_some_and(|past| past.suffered[signal]);
+        self.affected(signal).filter(suffered).count() * 2 > self.affected(signal).count()
     }
 
     /// Objects if half of the agents that reported their metrics have stopped.
