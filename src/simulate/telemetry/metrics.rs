@@ -16,8 +16,9 @@ const ITEMS: [&str; 3] = ["spans", "metric_points", "log_records"];
 const QUEUE_CAPACITY: f64 = 1000.0;
 const REQUESTS_PER_SECOND: f64 = 5.0;
 
-/// The description of every metric. It has the mean length of the real ones.
-const DESCRIPTION: &str = "A figure that a simulated collector reports about its own work. [Alpha]";
+/// The description of every metric. Its length gives an export the size of a real one.
+const DESCRIPTION: &str =
+    "A figure that a simulated collector reports about its own work, as a real collector would do. [Alpha]";
 
 /// The metrics of one process at one instant.
 pub(super) struct Metrics {
