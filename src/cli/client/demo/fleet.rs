@@ -1,5 +1,5 @@
-//! Creates the simulated agents and the three groups of the demo. One group has a staged rollout in progress, and one
-//! has a version that is quarantined because its agents reject it.
+//! Creates the fleet of the demo, and starts its three rollouts. The first waits for agents that never confirm, the
+//! second is rejected by its agents, and the third loses data until the data gate stops it.
 //!
 //! Like a real fleet, the demo fleet is created through OpAMP and the REST API.
 
@@ -8,86 +8,83 @@ use std::time::Duration;
 
 use ampora_rest::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
+use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
 use ampora_rest::rollouts::START_ROLLOUT;
-use ampora_simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
 
+use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES};
 use crate::CliError;
 use crate::client::http::Client;
 use crate::client::naming::list_agents;
 
-const COLLECTOR_YAML: &str = include_str!("collector.yaml");
-
-/// The sets of simulated agents, as (`role` label, `env` label, `region` label, number of agents, behavior).
-const AGENT_SETS: [(&str, &str, &str, usize, Profile); 7] = [
-    ("node", "prod", "eu-west", 64, Profile::Idle),
-    ("node", "prod", "us-east", 48, Profile::Idle),
-    ("node", "prod", "ap-south", 8, Profile::Silent),
-    ("gateway", "prod", "eu-west", 12, Profile::Refusing),
-    ("gateway", "prod", "us-east", 12, Profile::Refusing),
-    ("node", "staging", "eu-west", 22, Profile::Idle),
-    ("node", "staging", "us-east", 2, Profile::CrashLooping),
-];
-
-/// The name, selector and configuration of each group.
-const GROUPS: [(&str, &str, &str); 3] = [
-    ("prod-nodes", "env=prod, role=node", "node-agent"),
-    ("prod-gateways", "env=prod, role=gateway", "gateway"),
-    ("staging", "env=staging", "node-agent"),
-];
+/// The time between two exports of own metrics. The data gate needs one export before a change, and three after it.
+const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
 
-/// Creates the configurations, agents and groups, and starts the rollouts. Returns a handle for each set of agents.
+/// Creates the configurations, agents and groups, and starts the first two rollouts. Returns the handles of the agents.
 pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<SimulatedFleet>, CliError> {
-    for name in ["node-agent", "gateway"] {
-        create_version(client, name, "First version", COLLECTOR_YAML.to_owned()).await?;
+    for (name, yaml) in CONFIGURATIONS {
+        create_version(client, name, "First version", yaml.to_owned()).await?;
     }
     let agents = start_agents(endpoint).await.map_err(CliError::Simulate)?;
-    wait_for_agents(client, |_| true).await?;
-    for group in GROUPS {
+    let total = GROUPS.iter().map(Group::size).sum();
+    wait_for_agents(client, total, None, |_| true).await?;
+    for group in &GROUPS {
         assign(client, group, Pace::AllAtOnce).await?;
     }
-    wait_for_agents(client, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
-    // A second version for each of the first two groups, as (comment, text to replace, replacement).
-    let changes = [
-        ("Scrape hosts every 15 s", "30s", format!("15s # {BAD_MARKER}: agents in ap-south never confirm this")),
-        ("Lower the memory limit", "512", format!("16 # {BAD_MARKER}: gateways refuse this")),
-    ];
-    for ((_, _, configuration), (comment, old, new)) in GROUPS.into_iter().zip(changes) {
-        let yaml = COLLECTOR_YAML.replace(old, &new);
-        create_version(client, configuration, comment, yaml).await?;
-    }
-    let [prod_nodes, prod_gateways, _] = GROUPS;
-    start_staged_rollout(client, prod_nodes).await?;
-    assign(client, prod_gateways, Pace::SlowStart).await?;
-    Ok(agents)
-}
+    wait_for_agents(client, total, None, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
 
-/// Starts a rollout that stays in its second stage until an operator advances it.
-async fn start_staged_rollout(client: &Client, (group, _, configuration): (&str, &str, &str)) -> Result<(), CliError> {
-    let stage = |name: &str| NewStage { name: Some(name.into()), ..NewStage::default() };
+    let shorter = format!("15s # {BAD_MARKER}: agents in ap-south never confirm this");
+    edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", &shorter).await?;
     let stages = vec![
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
         NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
-        NewStage { percent: Some(100), ..stage("everywhere") },
     ];
-    let replaces = client.call(SHOW_GROUP.at([group])).await?.body.rollout;
+    start_rollout(client, &PROD_NODES, stages).await?;
+
+    let lower = format!("16 # {BAD_MARKER}: gateways refuse this");
+    edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", &lower).await?;
+    assign(client, &PROD_GATEWAYS, Pace::SlowStart).await?;
+    Ok(agents)
+}
+
+/// Rolls out a version with a wrong endpoint, once the agents have reported a past that the gate can compare with.
+pub(super) async fn lose_data(client: &Client) -> Result<(), CliError> {
+    tokio::time::sleep(EXPORT_INTERVAL).await;
+    let filter = format!("group={}, flow=flowing", PAYMENTS.name);
+    wait_for_agents(client, PAYMENTS.size(), Some(filter), |_| true).await?;
+    edit(client, &PAYMENTS, "Keep audit logs in the EU", "audit.example.com", "audit.eu.invalid").await?;
+    let canary = NewStage { percent: Some(20), soak_seconds: Some(600), ..stage("canary") };
+    start_rollout(client, &PAYMENTS, vec![canary]).await
+}
+
+fn stage(name: &str) -> NewStage {
+    NewStage { name: Some(name.into()), ..NewStage::default() }
+}
+
+/// Rolls out the newest version in these stages, and then everywhere.
+async fn start_rollout(client: &Client, group: &Group, mut stages: Vec<NewStage>) -> Result<(), CliError> {
+    stages.push(NewStage { percent: Some(100), ..stage("everywhere") });
+    let replaces = client.call(SHOW_GROUP.at([group.name])).await?.body.rollout;
     let request =
-        NewRollout { stages: Some(stages), replaces, ..NewRollout::new(group.to_owned(), newest(configuration)) };
+        NewRollout { stages: Some(stages), replaces, ..NewRollout::new(group.name.to_owned(), newest(group)) };
     client.call(START_ROLLOUT.call().body(&request)).await?;
     Ok(())
 }
 
-fn newest(configuration: &str) -> Assignment {
-    Assignment { name: configuration.to_owned(), version: None }
+fn newest(group: &Group) -> Assignment {
+    let (name, _) = group.configuration;
+    Assignment { name: name.to_owned(), version: None }
 }
 
 async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     let mut fleets = Vec::new();
-    for ((role, env, region, agents, profile), seed) in AGENT_SETS.into_iter().zip(1..) {
+    let sets = GROUPS.iter().flat_map(|group| group.agents.iter().map(move |set| (group, *set)));
+    for ((&Group { env, role, traffic, .. }, (region, agents, profile)), seed) in sets.zip(1..) {
         let host_name = format!("{env}-{role}-{region}-{{#}}");
         let labels = [("role", role), ("env", env), ("region", region), ("host.name", &host_name)];
         let plan = SimulationPlan {
@@ -101,12 +98,19 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             effective_bytes: 0,
             resume: false,
             labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-            own_metrics: None,
+            // Agents without telemetry have traffic too, in case a user switches it on.
+            own_metrics: Some(OwnMetrics { interval: EXPORT_INTERVAL, items_per_second: traffic.unwrap_or([20; 3]) }),
             seed,
         };
         fleets.push(SimulatedFleet::start(plan).await?);
     }
     Ok(fleets)
+}
+
+/// Creates a version of a group's configuration in which `new` replaces `old`.
+async fn edit(client: &Client, group: &Group, comment: &str, old: &str, new: &str) -> Result<(), CliError> {
+    let (name, yaml) = group.configuration;
+    create_version(client, name, comment, yaml.replace(old, new)).await
 }
 
 async fn create_version(client: &Client, name: &str, comment: &str, yaml: String) -> Result<(), CliError> {
@@ -115,28 +119,31 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
     Ok(())
 }
 
-/// Creates or updates a group, and assigns it the newest version of `configuration`.
-async fn assign(
-    client: &Client,
-    (name, selector, configuration): (&str, &str, &str),
-    pace: Pace,
-) -> Result<(), CliError> {
+/// Creates or updates a group, and assigns it the newest version of its configuration.
+async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliError> {
     let request = PutGroup {
-        selector: Some(selector.to_owned()),
-        configuration: Some(Some(newest(configuration))),
+        selector: Some(format!("env={}, role={}", group.env, group.role)),
+        configuration: Some(Some(newest(group))),
         pace: Some(pace),
+        telemetry: Some(if group.traffic.is_some() { Telemetry::On } else { Telemetry::Off }),
+        addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),
         ..PutGroup::default()
     };
-    client.call(PUT_GROUP.at([name]).body(&request)).await?;
+    client.call(PUT_GROUP.at([group.name]).body(&request)).await?;
     Ok(())
 }
 
-/// Waits until all agents are listed and meet a condition.
-async fn wait_for_agents(client: &Client, is_ready: fn(&Agent) -> bool) -> Result<(), CliError> {
-    let total: usize = AGENT_SETS.iter().map(|(.., agents, _)| agents).sum();
+/// Waits until `count` agents match a filter and meet a condition.
+async fn wait_for_agents(
+    client: &Client,
+    count: usize,
+    filter: Option<String>,
+    is_ready: fn(&Agent) -> bool,
+) -> Result<(), CliError> {
+    let query = AgentListQuery { filter, ..AgentListQuery::default() };
     for _ in 0..POLLS_MAX {
-        let list = client.list(list_agents(&AgentListQuery::default()), None).await?.body;
-        if list.items.iter().filter(|agent| is_ready(agent)).count() >= total {
+        let list = client.list(list_agents(&query), None).await?.body;
+        if list.items.iter().filter(|agent| is_ready(agent)).count() >= count {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -2,17 +2,14 @@ receivers:
   otlp:
     protocols:
       grpc:
-        endpoint: localhost:4317
-  hostmetrics:
-    collection_interval: 30s
-    scrapers:
-      cpu: {}
-      memory: {}
+        endpoint: 0.0.0.0:4317
 
 processors:
   memory_limiter:
     check_interval: 1s
     limit_mib: 512
+  probabilistic_sampler:
+    sampling_percentage: 40
   batch:
     timeout: 200ms
 
@@ -28,10 +25,10 @@ service:
   pipelines:
     traces:
       receivers: [otlp]
-      processors: [memory_limiter, batch]
+      processors: [memory_limiter, probabilistic_sampler, batch]
       exporters: [otlp/traces]
     metrics:
-      receivers: [otlp, hostmetrics]
+      receivers: [otlp]
       processors: [memory_limiter, batch]
       exporters: [prometheusremotewrite]
     logs:

@@ -1,5 +1,6 @@
 //! `ampora demo`: runs a node with a simulated fleet in a temporary directory, and opens its dashboard.
 
+mod cast;
 mod fleet;
 
 use std::convert::Infallible;
@@ -84,9 +85,14 @@ async fn run_fleet(
          command line       ampora status --data-dir {directory}\n\
          another link       ampora dashboard --data-dir {directory}\n\
          \n\
+         Within a minute, a version for the group `payments` loses logs, and the data gate stops it.\n\
          Ctrl-C stops the demo and removes its data. The dashboard:\n",
         directory = directory.display()
     ));
     dashboard::run(&context, args).await?;
+    // By now the user may have changed the fleet, which is no reason to stop the demo.
+    if let Err(error) = fleet::lose_data(&context.client).await {
+        print_note(&format!("The rollout for `payments` did not start: {error}"));
+    }
     std::future::pending().await
 }

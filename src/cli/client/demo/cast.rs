@@ -1,0 +1,76 @@
+//! The groups and agents of the demo. Node agents and the agents of a payment service send to gateways, which send to
+//! three backends. The payment service sends its logs straight to a fourth.
+
+use ampora_simulate::Profile;
+
+/// A configuration's name and its first version.
+pub(super) type Configuration = (&'static str, &'static str);
+
+const NODE_AGENT: Configuration = ("node-agent", include_str!("node-agent.yaml"));
+const GATEWAY: Configuration = ("gateway", include_str!("gateway.yaml"));
+const PAYMENT_AGENT: Configuration = ("payments", include_str!("payments.yaml"));
+
+pub(super) const CONFIGURATIONS: [Configuration; 3] = [NODE_AGENT, GATEWAY, PAYMENT_AGENT];
+
+/// A group, with the agents that it selects.
+pub(super) struct Group {
+    pub(super) name: &'static str,
+    /// The labels `env` and `role` of its agents.
+    pub(super) env: &'static str,
+    pub(super) role: &'static str,
+    pub(super) configuration: Configuration,
+    pub(super) addresses: &'static [&'static str],
+    /// The spans, metric points and log records that each agent receives per second. `None` leaves telemetry off.
+    pub(super) traffic: Option<[u32; 3]>,
+    /// The agents, as their label `region`, their number and their behavior.
+    pub(super) agents: &'static [(&'static str, usize, Profile)],
+}
+
+pub(super) const PROD_NODES: Group = Group {
+    name: "prod-nodes",
+    env: "prod",
+    role: "node",
+    configuration: NODE_AGENT,
+    addresses: &[],
+    traffic: Some([310, 840, 190]),
+    agents: &[("eu-west", 52, Profile::Idle), ("us-east", 40, Profile::Idle), ("ap-south", 8, Profile::Silent)],
+};
+
+pub(super) const PAYMENTS: Group = Group {
+    name: "payments",
+    env: "prod",
+    role: "payments",
+    configuration: PAYMENT_AGENT,
+    addresses: &[],
+    traffic: Some([730, 240, 410]),
+    agents: &[("eu-west", 20, Profile::Idle)],
+};
+
+pub(super) const PROD_GATEWAYS: Group = Group {
+    name: "prod-gateways",
+    env: "prod",
+    role: "gateway",
+    configuration: GATEWAY,
+    addresses: &["gateway.example.com"],
+    // Together, the gateways receive what the two groups above send them.
+    traffic: Some([1_900, 3_700, 792]),
+    agents: &[("eu-west", 12, Profile::Refusing), ("us-east", 12, Profile::Refusing)],
+};
+
+const STAGING: Group = Group {
+    name: "staging",
+    env: "staging",
+    role: "node",
+    configuration: NODE_AGENT,
+    addresses: &[],
+    traffic: None,
+    agents: &[("eu-west", 22, Profile::Idle), ("us-east", 2, Profile::CrashLooping)],
+};
+
+pub(super) const GROUPS: [Group; 4] = [PROD_NODES, PAYMENTS, PROD_GATEWAYS, STAGING];
+
+impl Group {
+    pub(super) fn size(&self) -> usize {
+        self.agents.iter().map(|(_, count, _)| count).sum()
+    }
+}
