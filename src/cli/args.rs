@@ -73,7 +73,7 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
 }
 
 /// The commands that take `--region`.
-const REGION_COMMANDS: [&str; 4] = ["status", "agents", "groups", "rollouts"];
+const REGION_COMMANDS: [&str; 5] = ["status", "agents", "flow", "groups", "rollouts"];
 
 /// The clap ids of the options that select a node and authenticate to it.
 const CONNECTION_OPTIONS: [&str; 7] = ["url", "token", "ca_file", "client_cert", "config", "data_dir", "set"];

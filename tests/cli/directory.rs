@@ -70,6 +70,21 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
 }
 
+#[test]
+fn telemetry_and_addresses_are_applied_exported_and_reset() {
+    let node = AMPORA.start(&[]);
+    let prod = format!("{}telemetry: on\naddresses: [gateway.example.com]\n", PROD.1);
+    apply(&node, directory(&[(PROD.0, &prod)]), "").ok();
+    assert_contains(&run_line(&node, "groups show prod").ok(), &["telemetry      on\n", "gateway.example.com\n"]);
+    let exported = TempDir::new().unwrap();
+    export(&node, &exported, "").ok();
+    assert_eq!(apply(&node, &exported, "").ok(), "nothing to change: 2 unchanged\n");
+
+    apply(&node, directory(&[]), "").ok();
+    let group = node.group("prod");
+    assert_eq!((group.telemetry.as_str(), group.addresses.len()), ("off", 0));
+}
+
 /// Creates a token of the role `viewer`, and returns the option that uses it.
 fn viewer_option(node: &Node) -> String {
     format!("--token {}", json(node, "tokens create review --role viewer")["token"].as_str().unwrap())

@@ -8,6 +8,7 @@ mod bulk;
 mod changes;
 mod directory;
 mod fleet;
+mod flow;
 mod hashes;
 mod housekeeping;
 mod node_discovery;

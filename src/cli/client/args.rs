@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
-    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, regions::RegionsCommand,
-    rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
+    dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
+    regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
 
@@ -21,6 +21,14 @@ pub enum ClientCommand {
     Dashboard(DashboardArgs),
     /// List, show, restart and label agents
     Agents(ResourceArgs<AgentsCommand>),
+    /// Show where the data of the collectors goes, and where it is lost
+    #[command(after_help = "\
+Rates are spans, metric points or log records per second. Only groups with `--telemetry on` report them.
+
+Examples:
+  ampora flow --watch
+  ampora flow --filter group=edge --since 24h")]
+    Flow(FlowArgs),
     /// Manage versioned agent configurations
     Configs(ResourceArgs<ConfigsCommand>),
     /// Choose agents by their labels and assign configurations to them
@@ -66,7 +74,7 @@ impl ConnectionArgs {
 impl ClientCommand {
     /// Returns `true` if the command takes `--region`.
     pub(super) fn accepts_region(&self) -> bool {
-        matches!(self, Self::Status(_) | Self::Agents(_) | Self::Groups(_) | Self::Rollouts(_))
+        matches!(self, Self::Status(_) | Self::Agents(_) | Self::Flow(_) | Self::Groups(_) | Self::Rollouts(_))
     }
 
     /// Takes the connection options out of the command.
@@ -82,6 +90,7 @@ impl ClientCommand {
             Self::Status(args) => &mut args.connection,
             Self::Dashboard(args) => &mut args.connection,
             Self::Agents(resource) => &mut resource.connection,
+            Self::Flow(args) => &mut args.connection,
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
             Self::Apply(args) => &mut args.connection,

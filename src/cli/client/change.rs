@@ -1,6 +1,8 @@
 //! The options shared by the commands that can change what agents run.
 
 use ampora_rest::changes::ChangeQuery;
+use ampora_rest::data_gate::ExpectedDrop;
+use ampora_rest::flow::Signal;
 use clap::builder::NonEmptyStringValueParser;
 
 /// The options that preview or limit the effect of a change.
@@ -18,6 +20,29 @@ impl EffectArgs {
     pub(super) fn query(self) -> ChangeQuery {
         ChangeQuery { dry_run: self.dry_run.then_some(true), max_affected: self.max_affected, ..ChangeQuery::default() }
     }
+}
+
+/// The option that declares the data which a change is meant to drop.
+#[derive(Debug, clap::Args)]
+pub(super) struct DropArgs {
+    /// Data that this change filters, samples or removes on purpose, such as logs=90; the data gate allows for it
+    #[arg(long, value_name = "SIGNAL=PERCENT", value_delimiter = ',', value_parser = parse_drop)]
+    expect_drop: Vec<(Signal, u32)>,
+}
+
+impl DropArgs {
+    /// Returns the declared drop, if any. The last percentage of a signal counts.
+    pub(super) fn expected_drop(&self) -> Option<ExpectedDrop> {
+        let of = |wanted| self.expect_drop.iter().rfind(|(signal, _)| *signal == wanted).map(|(_, percent)| *percent);
+        let drop = ExpectedDrop { traces: of(Signal::Traces), metrics: of(Signal::Metrics), logs: of(Signal::Logs) };
+        (!self.expect_drop.is_empty()).then_some(drop)
+    }
+}
+
+fn parse_drop(text: &str) -> Result<(Signal, u32), &'static str> {
+    let drop = text.split_once('=').and_then(|(signal, percent)| Some((Signal::named(signal)?, percent.parse().ok()?)));
+    drop.filter(|(_, percent)| *percent <= 100)
+        .ok_or("expected traces, metrics or logs with 0 to 100 percent, such as logs=90")
 }
 
 /// The options that set a plan aside.

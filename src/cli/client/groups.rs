@@ -5,16 +5,18 @@ mod empty;
 mod variables;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Group, GroupList, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
 use ampora_rest::rollouts::RolloutPlan;
 use clap::Subcommand;
 use http::StatusCode;
 
 use self::actions::{DeleteArgs, LiftArgs, PreviewArgs, RevertArgs};
-use super::args::{LimitArgs, VersionName, WatchArgs, described, parse_name, parse_version_name};
-use super::cells::{age, cell, optional};
-use super::change::{EffectArgs, OverrideArgs};
+use super::args::{LimitArgs, VersionName, WatchArgs, described, one_of, parse_name, parse_version_name};
+use super::cells::{age, cell, joined, optional};
+use super::change::{DropArgs, EffectArgs, OverrideArgs};
 use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::error::ClientError;
 use super::output::Renderers;
@@ -38,9 +40,10 @@ Examples:
   ampora groups put prod --selector 'env in (prod,staging), !legacy' --priority 10 --config edge@3
   ampora groups put prod --var gateway=otel.eu.example:4317
   ampora groups put prod --stages 10,50,100 --soak 30m
+  ampora groups put gateways --telemetry on --address otel.eu.example
   ampora groups put prod --config edge@4 --dry-run
   ampora groups put prod --config edge@5 --now 'the old backend is down'")]
-    Put(PutArgs),
+    Put(Box<PutArgs>),
     /// List groups and the progress of their agents
     List(ListArgs),
     /// Show one group
@@ -124,6 +127,16 @@ pub struct PutArgs {
     no_plan: bool,
     #[command(flatten)]
     variables: variables::VariableArgs,
+    /// Whether the collectors send their own metrics, which `ampora flow` and the data gate need. A switch is rolled
+    /// out like a version, and restarts them; `on` closes their port 8888 [default: off]
+    #[arg(long, value_name = "on|off", value_parser = one_of(Telemetry::ALL, Telemetry::as_str), hide_possible_values = true)]
+    telemetry: Option<Telemetry>,
+    /// Host by which other collectors reach this group; may be repeated, and replaces the group's list
+    #[arg(long = "address", value_name = "HOST[:PORT]", value_delimiter = ',')]
+    addresses: Vec<Arc<str>>,
+    /// Remove all addresses
+    #[arg(long, conflicts_with = "addresses")]
+    no_address: bool,
     /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
@@ -131,6 +144,8 @@ pub struct PutArgs {
     effect: EffectArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
+    #[command(flatten)]
+    drop: DropArgs,
 }
 
 /// Arguments of `groups list`.
@@ -171,7 +186,7 @@ const DRY_RUN: Renderers<Group> = Renderers { text: |group, _| dry_run_text(grou
 
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
-        GroupsCommand::Put(args) => put(context, args).await,
+        GroupsCommand::Put(args) => put(context, *args).await,
         GroupsCommand::List(args) => {
             let fetch = async || context.client.list(LIST_GROUPS.call(), args.limit.limit).await;
             watch::show(context, args.watch, LIST, fetch).await
@@ -210,6 +225,8 @@ fn has_same_settings(before: &Group, after: &Group) -> bool {
         && before.configuration == after.configuration
         && before.pace == after.pace
         && before.plan == after.plan
+        && before.telemetry == after.telemetry
+        && before.addresses == after.addresses
         && before.variables == after.variables
 }
 
@@ -217,15 +234,18 @@ fn has_same_settings(before: &Group, after: &Group) -> bool {
 fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     let configuration = args.assign.clone().map(|assign| Some(assign.into())).or(args.no_config.then_some(None));
     let plan = args.plan.group_plan()?.map(Some).or(args.no_plan.then_some(None));
+    let addresses = (args.no_address || !args.addresses.is_empty()).then(|| args.addresses.clone());
     let has_setting = args.selector.is_some()
         || args.priority.is_some()
         || configuration.is_some()
         || args.pace.is_some()
-        || plan.is_some();
+        || plan.is_some()
+        || args.telemetry.is_some()
+        || addresses.is_some();
     if !has_setting && args.variables.is_empty() {
         return Err(ClientError::Usage(
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, \
-             --unset-var, --pace, --stages, --plan and --no-plan"
+             --unset-var, --pace, --stages, --plan, --no-plan, --telemetry, --address and --no-address"
                 .to_owned(),
         ));
     }
@@ -235,6 +255,9 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         configuration,
         pace: args.pace.as_deref().map(Pace::from),
         plan,
+        telemetry: args.telemetry,
+        addresses,
+        expected_drop: args.drop.expected_drop(),
         allow_missing: args.allow_missing,
         ..PutGroup::default()
     })
@@ -252,6 +275,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .column("TO CHANGE", |group| group.affected)
         .column("FAILED", |group| group.failed)
         .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
+        .wide("TELEMETRY", |group| group.telemetry)
         .wide("SETTLED", |group| optional(group.settled.as_ref()))
         .wide("NEXT", |group| optional(group.next.as_ref()))
         .wide("CHANGED", |group| age(&group.changed_at, options.now))
@@ -267,6 +291,8 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         ("configuration", assigned_text(group)),
     ];
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("pace", cell(&group.pace))], plan::lines));
+    lines.push(("telemetry", cell(group.telemetry)));
+    lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(quarantine) = &group.quarantined {
@@ -292,7 +318,7 @@ fn assigned_text(group: &Group) -> String {
         (None, None) => "nothing is assigned".to_owned(),
         (Some(settled), None) => settled,
         (None, Some(next)) => format!("{next}, {state}"),
-        (Some(settled), Some(next)) if settled == next => format!("{settled} (new variables {state})"),
+        (Some(settled), Some(next)) if settled == next => format!("{settled} (new settings {state})"),
         (Some(settled), Some(next)) => format!("{settled} ({next} {state})"),
     }
 }

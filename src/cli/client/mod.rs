@@ -35,6 +35,7 @@ mod dispatch;
 mod effect;
 mod enrollment;
 mod error;
+mod flow;
 mod groups;
 mod http;
 mod input;
@@ -164,6 +165,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Status(args) => status::run(context, args).await,
         ClientCommand::Dashboard(args) => dashboard::run(context, args.open).await,
         ClientCommand::Agents(resource) => agents::run(context, resource.command).await,
+        ClientCommand::Flow(args) => flow::run(context, args).await,
         ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
         ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
         ClientCommand::Apply(args) => directory::apply::run(context, args).await,

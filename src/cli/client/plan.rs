@@ -61,7 +61,7 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
 /// Returns the lines of a group's detail view that describe its standing plan.
 pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
     let stages: Vec<_> = (1..).zip(&plan.stages).map(|(position, stage)| stage_text(position, stage)).collect();
-    let RolloutGates { disconnected_percent, failed_percent, min_agents, unhealthy_percent, .. } =
+    let RolloutGates { disconnected_percent, failed_percent, min_agents, require_data, unhealthy_percent } =
         plan.gates.unwrap_or_default();
     let gates = format!(
         "failed {failed_percent}%, unhealthy {unhealthy_percent}%, disconnected {disconnected_percent}%, \
@@ -70,6 +70,7 @@ pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
         cell(plan.on_gate.as_ref().unwrap_or(&OnGate::Rollback)),
     );
     let mut lines = vec![("plan", stages.join("\n")), ("gates", gates)];
+    lines.extend(require_data.then(|| ("data gate", "without evidence, a stage waits for an operator".to_owned())));
     lines.extend(plan.window.as_ref().map(|window| ("window", window_text(window))));
     lines
 }
@@ -116,9 +117,9 @@ mod tests {
                            gates: {min_agents: 3}, on_gate: rollback}";
         assert_eq!(shortest(spelled_out), "stages:\n- percent: 100\n");
         let custom = shortest(
-            "{stages: [{percent: 100, soak_seconds: 5, advance: manual}], gates: {min_agents: 4}, on_gate: pause}",
+            "{stages: [{percent: 100, soak_seconds: 5, advance: manual}], gates: {min_agents: 4, require_data: true}, on_gate: pause}",
         );
-        for setting in ["soak_seconds: 5", "advance: manual", "min_agents: 4", "on_gate: pause"] {
+        for setting in ["soak_seconds: 5", "advance: manual", "min_agents: 4", "require_data: true", "on_gate: pause"] {
             assert!(custom.contains(setting), "{custom}");
         }
     }

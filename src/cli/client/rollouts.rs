@@ -2,6 +2,7 @@
 //! version.
 
 mod advance;
+mod data;
 mod stages;
 mod start;
 
@@ -259,6 +260,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
     lines.extend(count_lines(&rollout.counts));
+    lines.extend(data::lines(rollout));
     // The ids of another cluster mean nothing to this cluster's filter.
     if failed_count(&rollout.counts) > 0 && rollout.region.is_none() {
         lines.push(("hint", failed_agents_hint(&rollout.id)));
@@ -268,8 +270,14 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
         .column("EXAMPLE", |failure| optional(failure.examples.first()))
         .column("MESSAGE", |failure| &failure.message);
     let effect = rollout.effect.as_ref().map(|effect| format!("\n{}", effect::text(effect, Run::Real)));
-    [card(&lines), stages::progress_table(rollout, options), failures.render_as_section(), effect.unwrap_or_default()]
-        .concat()
+    [
+        card(&lines),
+        stages::progress_table(rollout, options),
+        data::table(rollout, options),
+        failures.render_as_section(),
+        effect.unwrap_or_default(),
+    ]
+    .concat()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
 use ampora_rest::probes::{HealthReport, HealthStatus, READY, Subsystems};
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
 use serde::{Deserialize, Serialize};
 
 use super::args::StatusArgs;
@@ -18,7 +18,7 @@ use crate::CliError;
 /// Maximum number of unreachable nodes listed.
 const UNREACHABLE_LISTED_MAX: usize = 7;
 
-/// The answers of `/health/ready` and `/cluster`.
+/// The answers of `/health/ready` and `/cluster`, and the losses of data in `/summary`.
 #[derive(Clone, Serialize, Deserialize)]
 struct Status {
     url: String,
@@ -26,6 +26,8 @@ struct Status {
     cluster: Option<Cluster>,
     /// Why `cluster` is missing, such as for lack of a valid token.
     cluster_error: Option<String>,
+    /// One sentence for each place where data is lost.
+    data_loss: Vec<String>,
 }
 
 const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status| vec![cell(&status.url)] };
@@ -58,12 +60,20 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         }
         Err(error) => return Err(error),
     };
+    let data_loss = if cluster.is_some() { fetch_data_loss(context).await } else { Vec::new() };
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
     let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
-    let mut status = Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error });
+    let mut status =
+        Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error, data_loss });
     // The JSON output also has the fields that this version does not know.
     (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
     Ok((status, is_ready))
+}
+
+/// Describes the losses of data. A failure is not an error, because the status is needed most when calls fail.
+async fn fetch_data_loss(context: &CommandContext) -> Vec<String> {
+    let concerns = context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default();
+    concerns.into_iter().filter(|concern| concern.code == ConcernCode::DataLoss).map(|concern| concern.text).collect()
 }
 
 fn status_text(status: &Status, _: &RenderOptions) -> String {
@@ -74,7 +84,8 @@ fn status_text(status: &Status, _: &RenderOptions) -> String {
     let Some(cluster) = &status.cluster else {
         return card(&lines);
     };
-    let attention = attention_lines(cluster);
+    let mut attention = attention_lines(cluster);
+    attention.extend(status.data_loss.iter().map(cell));
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
@@ -156,7 +167,10 @@ mod tests {
 
     fn text(ready: Option<HealthReport>, cluster: Result<Cluster, &str>) -> String {
         let cluster_error = cluster.as_ref().err().map(ToString::to_string);
-        rendered(STATUS, &Status { url: "http://h".to_owned(), ready, cluster: cluster.ok(), cluster_error })
+        rendered(
+            STATUS,
+            &Status { url: "http://h".to_owned(), ready, cluster: cluster.ok(), cluster_error, data_loss: Vec::new() },
+        )
     }
 
     #[test]
@@ -172,6 +186,14 @@ mod tests {
         let lines = |agents_by_state| attention_lines(&Cluster { agents: 1, agents_by_state, ..cluster_of(&[true]) });
         assert!(lines(AgentCounts { healthy: 1, ..AgentCounts::default() }).is_empty());
         assert_eq!(lines(AgentCounts { disconnected: 1, ..AgentCounts::default() }), ["no agent is connected"]);
+    }
+
+    #[test]
+    fn lost_data_needs_attention() {
+        let (cluster, data_loss) = (Some(cluster_of(&[true])), vec!["2 agents lose logs.".to_owned()]);
+        let text =
+            rendered(STATUS, &Status { url: String::new(), ready: None, cluster, cluster_error: None, data_loss });
+        assert!(text.contains("attention  2 agents lose logs.\n"), "{text}");
     }
 
     #[test]

@@ -31,10 +31,12 @@ impl<'a, T> Table<'a, T> {
         incomplete: Option<&'a [MissingRegion]>,
         region: impl Fn(&'a T) -> Option<V>,
     ) -> Self {
-        match incomplete {
-            Some(_) => Self { incomplete, ..self }.column("CLUSTER", |item| optional(region(item))),
-            None => self,
-        }
+        Self { incomplete, ..self }.clusters(incomplete.is_some(), region)
+    }
+
+    /// Adds only the column `CLUSTER`, if the answer was requested with `--region`.
+    pub(super) fn clusters<V: Display>(self, has_regions: bool, region: impl Fn(&'a T) -> Option<V>) -> Self {
+        if has_regions { self.column("CLUSTER", |item| optional(region(item))) } else { self }
     }
 
     /// Adds a column.

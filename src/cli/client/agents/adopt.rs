@@ -47,7 +47,7 @@ const CREATED: Renderers<CreatedVersion> = Renderers {
         format!(
             "adopted as {version}\n\
              review it with: ampora configs show {version}\n\
-             assign it with: ampora groups put GROUP --config {version}\n"
+             assign it with: ampora groups put GROUP --config {version} --telemetry on\n"
         )
     },
     names: |created| vec![version_text(created)],

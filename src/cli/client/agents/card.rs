@@ -1,19 +1,28 @@
-//! The detail view of one agent: identity, health, configuration and troubleshooting hints.
+//! The detail view of one agent: identity, health, configuration, data and troubleshooting hints.
 
 use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages};
+use serde::Deserialize;
 
 use super::{list, manage};
 use crate::client::cells::{age, cell, optional, short_hash, unless_empty};
 use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, card, escape, escape_lines};
 
+/// An agent, to which the command may add the state of its data.
+#[derive(Debug, Deserialize)]
+pub(super) struct Details {
+    #[serde(flatten)]
+    agent: Agent,
+    pub(super) flow_text: Option<String>,
+}
+
 /// The view of one agent.
-pub(super) const VIEW: Renderers<Agent> = Renderers { text, names: |agent| vec![cell(agent.instance_uid)] };
+pub(super) const VIEW: Renderers<Details> = Renderers { text, names: |details| vec![cell(details.agent.instance_uid)] };
 
 /// The lines of a detail view, each with a title and a value.
 type CardLines = Vec<(&'static str, String)>;
 
-fn text(agent: &Agent, options: &RenderOptions) -> String {
+fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> String {
     let mut lines: CardLines = vec![
         ("uid", cell(agent.instance_uid)),
         ("name", cell(&agent.name)),
@@ -24,6 +33,7 @@ fn text(agent: &Agent, options: &RenderOptions) -> String {
     lines.extend(agent.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(health_lines(agent.health.as_ref(), options));
     lines.extend(config_lines(&agent.config, options));
+    lines.extend(flow_text.clone().map(|text| ("flow", text)));
     lines.extend(agent.packages.as_ref().map(|AgentPackages { installed, pending, failed, .. }| {
         ("packages", format!("{installed} installed, {pending} pending, {failed} failed"))
     }));
@@ -117,11 +127,11 @@ mod tests {
         agent.server_labels = [("env".into(), "prod".into()), ("team".into(), "core".into())].into();
         agent.token_labels = [("env".into(), "prod".into())].into();
         agent.capabilities = vec!["AcceptsRemoteConfig".to_owned(), "bit16".to_owned()];
-        assert_snapshot!(rendered(VIEW, &agent));
+        assert_snapshot!(rendered(VIEW, &Details { agent, flow_text: Some("idle".to_owned()) }));
     }
 
     #[test]
     fn card_omits_what_is_not_reported() {
-        assert_snapshot!(rendered(VIEW, &agent(1, "web-1")));
+        assert_snapshot!(rendered(VIEW, &Details { agent: agent(1, "web-1"), flow_text: None }));
     }
 }

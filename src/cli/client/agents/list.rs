@@ -1,19 +1,25 @@
 //! The table of agents.
 
+use std::collections::BTreeMap;
+
 use ampora_rest::OrOther;
 use ampora_rest::agents::{Agent, AgentConfig, ConfigCondition, DesiredVersion, FullAgentList};
+use ampora_rest::flow::FlowState;
 use serde::Deserialize;
+use uuid::Uuid;
 
 use crate::client::cells::{age, cell, optional, short_hash, spaced};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
 
-/// A list of agents, to which the command may add why it is empty.
+/// A list of agents, to which the command may add their flow states, or why it is empty.
 #[derive(Debug, Deserialize)]
 pub(super) struct Listing {
     #[serde(flatten)]
     pub(super) agents: FullAgentList,
+    #[serde(default)]
+    pub(super) flow: BTreeMap<Uuid, FlowState>,
     pub(super) hint: Option<String>,
 }
 
@@ -23,7 +29,7 @@ pub(super) const VIEW: Renderers<Listing> = Renderers {
     names: |listing| listing.agents.items.iter().map(|agent| cell(agent.instance_uid)).collect(),
 };
 
-fn table_text(Listing { agents, hint }: &Listing, options: &RenderOptions) -> String {
+fn table_text(Listing { agents, flow, hint }: &Listing, options: &RenderOptions) -> String {
     let hint = hint.as_ref().map(|hint| format!("\nhint: {}", cell(hint))).unwrap_or_default();
     Table::new(&agents.items, options)
         .regions(agents.incomplete.as_deref(), |agent| agent.region.as_ref())
@@ -34,6 +40,7 @@ fn table_text(Listing { agents, hint }: &Listing, options: &RenderOptions) -> St
         .column("STATE", |agent| &agent.state)
         .column("HEALTH", |agent| optional(agent.health.as_ref().map(|health| health_text(health.healthy))))
         .column("CONFIG", |agent| config_status_text(&agent.config))
+        .column("FLOW", |agent| optional(flow.get(&agent.instance_uid).map(spaced)))
         .column("GROUP", |agent| optional(agent.group.as_ref()))
         .column("LAST SEEN", |agent| last_seen_text(agent, options))
         .wide("DESIRED", |agent| optional(desired_text(&agent.config)))
@@ -71,7 +78,7 @@ pub(super) fn config_status_text(config: &AgentConfig) -> String {
 /// The word "quarantined" is avoided, because it would seem to describe the agent or its good version.
 fn withheld_text(config: &AgentConfig, withheld: &DesiredVersion) -> String {
     let update = match config.desired.as_ref().filter(|desired| desired.name == withheld.name) {
-        Some(desired) if desired.version == withheld.version => "update of its variables".to_owned(),
+        Some(desired) if desired.version == withheld.version => "update of its settings".to_owned(),
         Some(_) => format!("update to {}", withheld.version),
         None => format!("update to {}@{}", cell(&withheld.name), withheld.version),
     };
@@ -128,7 +135,8 @@ pub(super) mod tests {
     }
 
     fn listing(items: Vec<Agent>) -> Listing {
-        Listing { agents: FullAgentList { items, incomplete: None }, hint: None }
+        let flow = [(Uuid::from_u128(1), FlowState::NoTelemetry)].into();
+        Listing { agents: FullAgentList { items, incomplete: None }, flow, hint: None }
     }
 
     #[test]
@@ -156,7 +164,7 @@ pub(super) mod tests {
         };
         for (config, expected) in [
             (config(ConfigCondition::Quarantined, "edge", 4), "edge@2, update to 4 blocked"),
-            (config(ConfigCondition::Quarantined, "edge", 2), "edge@2, update of its variables blocked"),
+            (config(ConfigCondition::Quarantined, "edge", 2), "edge@2, update of its settings blocked"),
             (config(ConfigCondition::Failed, "core", 1), "edge@2, update to core@1 failed"),
             (config(ConfigCondition::Waiting, "edge", 3), "edge@2, update to 3 waiting"),
             (AgentConfig { desired: None, ..config(ConfigCondition::Held, "edge", 1) }, "update to edge@1 held"),

@@ -1,15 +1,19 @@
 //! `ampora agents`: inspects agents and sends them instructions.
 
 use ampora_rest::agents::{
-    AgentListQuery, AgentState, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS, SHOW_EFFECTIVE_CONFIG,
+    AgentListQuery, AgentRowList, AgentState, LIST_AGENTS, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS,
+    SHOW_EFFECTIVE_CONFIG,
 };
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::SHOW_CLUSTER;
 use ampora_rest::endpoint::Call;
+use ampora_rest::flow::SHOW_AGENT_FLOW;
 use ampora_rest::groups::SHOW_GROUP;
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
+use self::card::Details;
 use self::list::Listing;
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs, one_of};
@@ -24,8 +28,10 @@ use crate::CliError;
 mod adopt;
 mod bodies;
 mod card;
+mod flow;
 mod history;
 mod list;
+mod logs;
 mod manage;
 mod onboard;
 mod past;
@@ -48,6 +54,16 @@ Examples:
   ampora agents show web-1
   ampora agents show web-1 --effective-config")]
     Show(ShowArgs),
+    /// Show the data that an agent receives, sends and loses, component by component
+    Flow(FlowArgs),
+    /// Stream a collector's own log; the start and the end each restart the collector
+    #[command(after_help = "\
+The supervisor needs `reports_own_logs: true`. Ctrl-C ends a stream that this command has opened.
+
+Examples:
+  ampora agents logs web-1
+  ampora agents logs web-1 --for 2m --yes")]
+    Logs(logs::LogsArgs),
     /// Show what happened to an agent, newest first
     #[command(after_help = "\
 Examples:
@@ -167,6 +183,16 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
+/// Arguments of `agents flow`.
+#[derive(Debug, Args)]
+pub struct FlowArgs {
+    /// Agent name, uid or uid prefix
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
+    agent: AgentName,
+    #[command(flatten)]
+    watch: WatchArgs,
+}
+
 /// Options that show one report instead of the overview.
 #[derive(Debug, Clone, Copy, Args)]
 #[group(multiple = false)]
@@ -188,6 +214,11 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::List(args) => list(context, args.filter, args.watch).await,
         AgentsCommand::Watch(filter) => list(context, filter, WatchArgs { watch: true }).await,
         AgentsCommand::Show(args) => show(context, args).await,
+        AgentsCommand::Flow(args) => {
+            let uid = args.agent.uid(context).await?;
+            show_part(context, args.watch, &uid, SHOW_AGENT_FLOW.at([&uid]), flow::VIEW).await
+        }
+        AgentsCommand::Logs(args) => logs::run(context, args).await,
         AgentsCommand::History(args) => history::run(context, args).await,
         AgentsCommand::Restart(args) => {
             instruct::run(context, RequestedAction::Restart { pace: args.pace }, args.instruct).await
@@ -227,6 +258,14 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
                 // A watch rebuilds the body from the JSON.
                 reply.json["hint"] = hint.clone().into();
                 reply.body.hint = Some(hint);
+            }
+        }
+        if context.output.is_human_readable() && !reply.body.agents.items.is_empty() {
+            // Only the short form of an agent has its flow state. The list is useful without it.
+            let call = LIST_AGENTS.call().query(&AgentListQuery { fields: Some("row".to_owned()), ..query.clone() });
+            if let Ok(rows) = context.client.list::<AgentRowList, _>(call.returning(), limit.limit).await {
+                reply.body.flow = rows.body.items.iter().map(|row| (row.instance_uid, row.flow)).collect();
+                reply.json["flow"] = json!(reply.body.flow);
             }
         }
         Ok(reply)
@@ -271,8 +310,23 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     } else if components {
         show_part(context, args.watch, &uid, SHOW_COMPONENTS.at([&uid]), bodies::COMPONENTS).await
     } else {
-        show_part(context, args.watch, &uid, SHOW_AGENT.at([&uid]), card::VIEW).await
+        show_overview(context, args.watch, &uid).await
     }
+}
+
+async fn show_overview(context: &CommandContext, watch: WatchArgs, uid: &str) -> Result<(), CliError> {
+    let fetch = async || {
+        let mut reply: Reply<Details> = context.client.call(SHOW_AGENT.at([uid]).returning()).await?;
+        if context.output.is_human_readable() {
+            // This call needs the agent's owner, which may be unreachable.
+            let flow = context.client.call(SHOW_AGENT_FLOW.at([uid])).await;
+            reply.body.flow_text =
+                Some(flow.map_or_else(|_| "unknown".to_owned(), |flow| flow::state_text(&flow.body)));
+            reply.json["flow_text"] = json!(reply.body.flow_text);
+        }
+        Ok(reply)
+    };
+    watch::show_on_events(context, watch, watch::agent_events(None, Some(uid.to_owned())), card::VIEW, fetch).await
 }
 
 /// Prints the response to a call about the agent `uid`, and with `--watch` again whenever the agent changes.

@@ -18,7 +18,7 @@ use super::{content_types, error_at, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
 use crate::client::cells::cell;
-use crate::client::change::{EffectArgs, OverrideArgs};
+use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::configs::upload;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
@@ -43,6 +43,8 @@ pub struct ApplyArgs {
     effect: EffectArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
+    #[command(flatten)]
+    drop: DropArgs,
     /// Comment on new versions, such as the commit
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
@@ -116,6 +118,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
     let mut request = ApplyRequest {
         prune: args.prune,
         allow_errors: args.allow_errors,
+        expected_drop: args.drop.expected_drop(),
         now: args.overrides.now.clone(),
         replaces: args.overrides.replaces(),
         ..ApplyRequest::default()

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use ampora_collector::yaml::{self, SyntaxError};
+use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, Group, Pace, PutGroup};
 use ampora_rest::rollout_plans::GroupPlan;
 use serde::de::DeserializeOwned;
@@ -32,6 +34,10 @@ pub(super) struct GroupFile {
     pace: Pace,
     #[serde(skip_serializing_if = "Option::is_none")]
     plan: Option<GroupPlan>,
+    #[serde(default = "off", skip_serializing_if = "is_off")]
+    telemetry: Telemetry,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<Arc<str>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
@@ -52,6 +58,14 @@ struct AssignedVersion {
 
 fn slow_start() -> Pace {
     Pace::SlowStart
+}
+
+fn off() -> Telemetry {
+    Telemetry::Off
+}
+
+fn is_off(telemetry: &Telemetry) -> bool {
+    *telemetry == Telemetry::Off
 }
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
@@ -90,6 +104,8 @@ impl GroupFile {
                 .map(|assigned| AssignedVersion { name: assigned.name.to_string(), version }),
             pace: group.pace.clone(),
             plan: group.plan.clone().map(without_defaults),
+            telemetry: group.telemetry,
+            addresses: group.addresses.clone(),
             variables: group
                 .variables
                 .iter()
@@ -117,6 +133,8 @@ impl GroupFile {
             ),
             pace: Some(self.pace),
             plan: Some(self.plan),
+            telemetry: Some(self.telemetry),
+            addresses: Some(self.addresses),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),

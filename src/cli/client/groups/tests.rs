@@ -41,6 +41,11 @@ fn body_contains_only_the_given_options() {
     assert_eq!(parse(&["--config", "edge"]), Ok(json!({"configuration": {"name": "edge"}})));
     assert_eq!(parse(&["--no-config"]), Ok(json!({"configuration": null})));
     assert_eq!(parse(&["--no-plan"]), Ok(json!({"plan": null})));
+    assert_eq!(
+        parse(&["--telemetry", "on", "--address", "a", "--address", "b:4317", "--expect-drop", "logs=90,traces=100"]),
+        Ok(json!({"telemetry": "on", "addresses": ["a", "b:4317"], "expected_drop": {"traces": 100, "logs": 90}}))
+    );
+    assert_eq!(parse(&["--no-address"]), Ok(json!({"addresses": []})));
     let stages = json!([{"percent": 10, "soak_seconds": 60}, {"percent": 100, "soak_seconds": 60}]);
     assert_eq!(parse(&["--stages", "10,100", "--soak", "1m"]), Ok(json!({"plan": {"stages": stages}})));
 }
@@ -88,6 +93,9 @@ fn invalid_options_are_rejected() {
         (&["--now", "outage"], "nothing to change"),
         (&["--priority", "1", "--now", ""], "a value is required for '--now"),
         (&["--stages", "100", "--no-plan"], "cannot be used with '--no-plan'"),
+        (&["--expect-drop", "logs=90"], "nothing to change"),
+        (&["--config", "edge", "--expect-drop", "logs=101"], "0 to 100 percent"),
+        (&["--config", "edge", "--expect-drop", "spans=5"], "traces, metrics or logs"),
         (&["--soak", "1m"], "--stages"),
         (&["--pace", "fast"], "invalid value 'fast' for '--pace"),
         (&["--config", "edge", "--no-config"], "cannot be used with '--no-config'"),
@@ -107,7 +115,7 @@ fn version(name: &str, version: u32) -> GroupVersion {
 fn group() -> Group {
     Group {
         addresses: Vec::new(),
-        telemetry: ampora_rest::flow::Telemetry::Off,
+        telemetry: Telemetry::Off,
         affected: 2,
         applied_index: None,
         changed_at: A_MINUTE_AGO.to_owned(),

@@ -10,7 +10,7 @@ use super::{DETAILS, follow_hint, show, stages};
 use crate::client::CommandContext;
 use crate::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
 use crate::client::cells::cell;
-use crate::client::change::{EffectArgs, OverrideArgs};
+use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::directory::read_yaml;
 use crate::client::effect::{self, Run};
 use crate::client::error::ClientError;
@@ -39,6 +39,8 @@ pub struct StartArgs {
     #[command(flatten)]
     overrides: OverrideArgs,
     #[command(flatten)]
+    drop: DropArgs,
+    #[command(flatten)]
     watch: WatchArgs,
 }
 
@@ -56,6 +58,7 @@ pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(),
     let request = NewRollout {
         stages: args.plan.stages(),
         replaces: args.overrides.replaces(),
+        expected_drop: args.drop.expected_drop(),
         now: args.overrides.now,
         allow_missing: args.allow_missing,
         region: context.client.region.clone(),

@@ -1,5 +1,7 @@
 //! Tests of the output and the decisions of `ampora rollouts`.
 
+use ampora_rest::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
+use ampora_rest::flow::Signal;
 use ampora_rest::groups::GroupVersion;
 use ampora_rest::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
 use ampora_rest::rollouts::{GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState};
@@ -7,6 +9,7 @@ use insta::assert_snapshot;
 use uuid::Uuid;
 
 use super::*;
+use crate::client::flow::tests::signals;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 fn rollout() -> Rollout {
@@ -44,6 +47,25 @@ fn rollout() -> Rollout {
 #[test]
 fn details_include_the_errors_of_failed_agents() {
     assert_snapshot!(rendered(DETAILS, &rollout()));
+}
+
+#[test]
+fn details_compare_the_data_of_both_versions() {
+    let old = DataSide { agents: 4, active: 4, signals: signals(0.0), ..DataSide::default() };
+    let examples = vec![Uuid::from_u128(1)];
+    let data = RolloutData {
+        verdict: DataVerdict::Losing,
+        text: "The new version loses logs.".to_owned(),
+        at: A_MINUTE_AGO.to_owned(),
+        signal: Some(Signal::Logs),
+        place: None,
+        new: DataSide { losing: 4, signals: signals(9_700.0), before: Some(old.signals), examples, ..old.clone() },
+        old,
+    };
+    let expected_drop = Some(ExpectedDrop { traces: Some(75), ..ExpectedDrop::default() });
+    let counts = RolloutCounts { failed: 0, unhealthy: 0, ..rollout().counts };
+    let rollout = Rollout { data: Some(data), expected_drop, counts, failures: Vec::new(), reason: None, ..rollout() };
+    assert_snapshot!(rendered(DETAILS, &rollout));
 }
 
 /// Returns a rollout whose first stage is running.

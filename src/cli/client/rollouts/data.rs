@@ -1,0 +1,58 @@
+//! Formats the verdict of the data gate, and the data of the new version beside that of the old one.
+
+use ampora_rest::data_gate::{DataSide, ExpectedDrop, RolloutData};
+use ampora_rest::flow::Signal;
+use ampora_rest::rollouts::Rollout;
+
+use crate::client::cells::{cell, joined, spaced};
+use crate::client::flow::numbers::{active, with_rates};
+use crate::client::table::Table;
+use crate::client::text::{RenderOptions, agents_text};
+
+/// Returns the lines for the declared drop, for the verdict, and for the agents on which it rests.
+pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    if let Some(ExpectedDrop { traces, metrics, logs }) = rollout.expected_drop {
+        let drops = Signal::ALL.iter().zip([traces, metrics, logs]);
+        let drops = drops.filter_map(|(signal, percent)| Some(format!("{} % of {signal}", percent?)));
+        lines.push(("expected drop", joined(drops, ", ")));
+    }
+    if let Some(RolloutData { verdict, text, new, old, .. }) = &rollout.data {
+        lines.push(("data", format!("{}: {}", spaced(verdict), cell(text))));
+        let sides = [("new version", new), ("old version", old)].into_iter().filter(|(_, side)| side.agents > 0);
+        lines.extend(sides.map(|(title, side)| (title, side_text(side))));
+    }
+    lines
+}
+
+fn side_text(side: &DataSide) -> String {
+    let text =
+        format!("{}, {} with traffic, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
+    match side.examples.first() {
+        Some(uid) => format!("{text}, such as {uid}"),
+        None => text,
+    }
+}
+
+/// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.
+pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
+    let Some(RolloutData { new, old, .. }) = &rollout.data else {
+        return String::new();
+    };
+    let mut sides = Vec::new();
+    for (title, side) in [("new", new), ("old", old)].into_iter().filter(|(_, side)| side.agents > 0) {
+        sides.push((title.to_owned(), side.signals));
+        sides.extend(side.before.filter(|_| options.is_wide).map(|before| (format!("{title}, before"), before)));
+    }
+    // A version that has no traffic of a signal still has its row, because that silence may be the loss.
+    let has_traffic = |signal: &&Signal| {
+        let all = [new, old].into_iter().flat_map(|side| side.before.iter().chain([&side.signals]));
+        all.flat_map(active).any(|(other, _)| other == **signal)
+    };
+    let rows = Signal::ALL.iter().filter(has_traffic);
+    let rows: Vec<_> =
+        rows.flat_map(|&signal| sides.iter().map(move |(title, all)| (signal, title, *all.of(signal)))).collect();
+    let table =
+        Table::new(&rows, options).column("SIGNAL", |(signal, ..)| signal).column("VERSION", |(_, title, _)| title);
+    with_rates(table, |(.., rates)| *rates).render_as_section()
+}
