@@ -1,6 +1,6 @@
 /** Requests that can alter what agents run. Each has a dry run, which answers with the effect. */
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import type { Effect } from './types'
+import type { Effect, ExpectedDrop } from './types'
 
 export interface ChangeOptions {
   dry_run?: boolean
@@ -10,6 +10,7 @@ export interface ChangeOptions {
   /** The ids of the open rollouts whose plans end, separated by commas. */
   replaces?: string
   allow_missing?: boolean
+  expected_drop?: ExpectedDrop
 }
 
 export interface Change<T extends { effect?: Effect } = { effect?: Effect }> {

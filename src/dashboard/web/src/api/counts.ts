@@ -4,14 +4,14 @@ import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
 /**
- * How many agents match, by state and by configuration state. Each of the two is counted without the filter's own term
+ * How many agents match, by state, configuration state and flow. Each of the three is counted without the filter's own term
  * for it, so that the other values stay visible.
  */
 export const agentCountsQuery = (filter = '') =>
   queryOptions({
     queryKey: ['agents', 'counts', filter],
     queryFn: ({ signal }) => {
-      const query = { filter: filter || undefined, by: 'state,config', facets: true }
+      const query = { filter: filter || undefined, by: 'state,config,flow', facets: true }
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     placeholderData: keepPreviousData,

@@ -19,7 +19,7 @@ export function regionOf(path: string) {
 }
 
 /** Whether a page can be shown for other clusters. */
-export const crossesRegions = (path: string) => /^\/(agents(\/.*)?|groups(\/.*)?|rollouts(\/\d+)?)?$/.test(path)
+export const crossesRegions = (path: string) => /^\/(flow|agents(\/.*)?|groups(\/.*)?|rollouts(\/\d+)?)?$/.test(path)
 
 /** Returns the prefix of the pages of a cluster, given the name of this one. */
 export const baseOf = (region: string | undefined, own: string | null | undefined) =>

@@ -10,6 +10,7 @@ import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
 import { EffectView } from './EffectView'
+import { ExpectedDropFields } from './ExpectedDropFields'
 import { PlanOptions } from './PlanOptions'
 import { useChange } from './use-change'
 import classes from './ChangeDialog.module.css'
@@ -25,6 +26,8 @@ interface Props<T extends { effect?: Effect }> {
   isDangerous?: boolean
   /** The id of the open rollout that the request may have to replace. */
   openRollout?: string | null
+  /** Whether the data gate watches the change, so that the operator can declare a drop. */
+  hasDataGate?: boolean
   size?: number
   /** The fields. A function receives the answer to the dry run, or the reason why the node refused it. */
   children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
@@ -45,7 +48,8 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const request = typeof change === 'string' || lacks ? undefined : change
   // Missing components are accepted only for the request that lacked them.
   const key = JSON.stringify(request?.key)
-  const all = { ...options, allow_missing: (request && allowsMissingFor === key) || undefined }
+  const expected_drop = props.hasDataGate ? options.expected_drop : undefined
+  const all = { ...options, expected_drop, allow_missing: (request && allowsMissingFor === key) || undefined }
   const { preview, isChecking, problem, checkAgain, mutation } = useChange(request, all, async (answer) => {
     // Leave the page first, because its resource may no longer exist.
     await onDone?.(answer)
@@ -73,6 +77,12 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
         {!problem && <Preview effect={effect} isChecking={isChecking} lacks={lacks} />}
         {!props.isWayBack && (
           <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
+        )}
+        {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop) && (
+          <ExpectedDropFields
+            value={options.expected_drop}
+            onChange={(expected_drop) => setOptions({ ...options, expected_drop })}
+          />
         )}
         <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}

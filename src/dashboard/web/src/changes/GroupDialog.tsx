@@ -1,17 +1,19 @@
-import { NumberInput, Textarea, TextInput } from '@mantine/core'
+import { Checkbox, NumberInput, Textarea, TextInput } from '@mantine/core'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { putGroup } from '~/api/groups'
-import type { Group } from '~/api/types'
+import type { Group, PutGroup } from '~/api/types'
+import { TELEMETRY_COST } from '~/domain/flow'
 import { agents, capitalize } from '~/domain/format'
 import { takenText } from '~/domain/group'
 import { parsePairs, printPairs } from '~/domain/pairs'
+import dialog from '~/ui/Dialog.module.css'
 import { isName, NameInput } from '~/ui/NameInput'
 import { Note } from '~/ui/Note'
 import { ChangeDialog } from './ChangeDialog'
 import classes from './GroupDialog.module.css'
 
-/** Creates a group, or changes its members and variables. */
+/** Creates a group, or changes its members, variables and telemetry. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
   // The request must fail if somebody else changes the group while the dialog is open.
   const [original] = useState(group)
@@ -20,8 +22,16 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [selector, setSelector] = useState(original?.selector ?? '')
   const [priority, setPriority] = useState(original?.priority ?? 0)
   const [variables, setVariables] = useState(originalVariables)
+  const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
+  const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const navigate = useNavigate()
-  const fields = { selector, priority, variables: variables === originalVariables ? undefined : parsePairs(variables) }
+  const fields: PutGroup = {
+    selector,
+    priority,
+    telemetry,
+    addresses: addresses.split(/[\s,]+/).filter(Boolean),
+    variables: variables === originalVariables ? undefined : parsePairs(variables),
+  }
   return (
     <ChangeDialog
       title={original ? `Edit ${name}` : 'New group'}
@@ -32,6 +42,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
           : `Enter ${isName(name) ? '' : 'a name and '}a selector to see the effect.`
       }
       openRollout={group?.rollout}
+      hasDataGate={original?.telemetry === 'on' && telemetry === 'on'}
       onDone={original ? undefined : () => navigate({ to: '/groups/$name', params: { name } })}
       onClose={onClose}
     >
@@ -45,21 +56,39 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             onChange={(event) => setSelector(event.currentTarget.value)}
             classNames={{ input: classes.code }}
           />
-          <NumberInput
-            label="Priority"
-            description="Where several groups match an agent, the highest wins."
-            value={priority}
-            allowDecimal={false}
-            onChange={(value) => setPriority(Number(value))}
-          />
+          <div className={dialog.row}>
+            <NumberInput
+              label="Priority"
+              description="The highest matching group wins."
+              value={priority}
+              allowDecimal={false}
+              onChange={(value) => setPriority(Number(value))}
+            />
+            <TextInput
+              label="Addresses"
+              description="The hosts by which others send to it."
+              placeholder="gateway.internal:4317"
+              value={addresses}
+              onChange={(event) => setAddresses(event.currentTarget.value)}
+              classNames={{ input: classes.code }}
+            />
+          </div>
           <Textarea
             label="Variables"
             description="One key=value per line. Configurations use them as ${ampora:key}."
-            rows={3}
+            rows={2}
             resize="vertical"
             value={variables}
             onChange={(event) => setVariables(event.currentTarget.value)}
             classNames={{ input: classes.code }}
+          />
+          <Checkbox
+            label="Telemetry: see its data, and stop rollouts that lose data"
+            description={
+              original?.telemetry === 'on' ? 'Turning this off restarts each collector once.' : TELEMETRY_COST
+            }
+            checked={telemetry === 'on'}
+            onChange={(event) => setTelemetry(event.currentTarget.checked ? 'on' : 'off')}
           />
           {preview && <Membership group={preview} />}
         </>

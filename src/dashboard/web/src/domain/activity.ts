@@ -12,6 +12,7 @@ interface GroupState {
   priority?: number
   pace?: string
   plan?: unknown
+  telemetry?: unknown
 }
 
 /** Reads the version of a group from its state in an audit record. */
@@ -31,6 +32,7 @@ function groupChange({ before, after, target }: Activity): string {
   if (from !== to) return to ? `assigned ${to} to ${target}` : `took ${from} away from ${target}`
   const [old, now] = [before as GroupState, after as GroupState]
   if (JSON.stringify(old.selector) !== JSON.stringify(now.selector)) return `changed who belongs to ${target}`
+  if (old.telemetry !== now.telemetry) return `switched the telemetry of ${target}`
   if (old.priority !== now.priority) return `changed the priority of ${target}`
   if (JSON.stringify([old.pace, old.plan]) !== JSON.stringify([now.pace, now.plan]))
     return `changed the rollout plan of ${target}`

@@ -3,13 +3,14 @@ import type { Tone } from './tones'
 
 interface ConcernLink {
   label: string
-  to: '/groups/$name' | '/agents' | '/cluster'
+  to: '/groups/$name' | '/agents' | '/cluster' | '/flow'
   search?: { filter: string }
   params?: { name: string }
 }
 
-/** Links to the page where a problem can be fixed: its agents, its group, or the cluster. */
+/** Links to the page where a problem can be fixed: its agents, its group, the flow, or the cluster. */
 export function linkTo({ code, filter, groups: [name], agents }: Concern): ConcernLink {
+  if (code === 'data_loss') return { label: 'Show flow', to: '/flow' }
   // Held agents are released on the page of their group.
   if (name && (!filter || code === 'held')) return { label: 'Review', to: '/groups/$name', params: { name } }
   if (filter) return { label: 'Show agents', to: '/agents', search: { filter } }

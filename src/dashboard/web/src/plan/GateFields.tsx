@@ -1,4 +1,4 @@
-import { Radio, TextInput } from '@mantine/core'
+import { Checkbox, Radio, TextInput } from '@mantine/core'
 import { Section } from '~/ui/Section'
 import type { FieldsProps, PlanDraft } from './draft'
 import classes from './Plan.module.css'
@@ -10,7 +10,7 @@ const FIELDS: [keyof PlanDraft['gates'], string][] = [
   ['min_agents', 'Minimum agents'],
 ]
 
-export const GateFields = ({ draft: { gates, onGate }, errors, onChange }: FieldsProps) => (
+export const GateFields = ({ draft: { gates, requiresData, onGate }, errors, onChange }: FieldsProps) => (
   <Section title="Gates">
     <div className={classes.stack}>
       <div className={classes.fields}>
@@ -30,6 +30,12 @@ export const GateFields = ({ draft: { gates, onGate }, errors, onChange }: Field
         A limit is this share of the agents covered so far, but at least <code>rollout.quarantine_failures</code>. In a
         stage with fewer than the minimum of agents, one failure is enough.
       </p>
+      <Checkbox
+        label="Require evidence that data arrives"
+        description="Without telemetry or with too little traffic, a stage waits for an operator."
+        checked={requiresData}
+        onChange={(event) => onChange({ requiresData: event.currentTarget.checked })}
+      />
       <Radio.Group label="At a limit" value={onGate} onChange={(next) => onChange({ onGate: next as typeof onGate })}>
         <div className={classes.choices}>
           <Radio value="rollback" label="Roll back and quarantine" />

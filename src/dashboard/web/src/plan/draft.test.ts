@@ -34,7 +34,7 @@ it('returns a plan unchanged from the form', () => {
       { name: 'canary', selector: 'ring=0', soak_seconds: 5_430, advance: 'manual' },
       { percent: 100, soak_seconds: 0, advance: 'auto' },
     ],
-    gates: { failed_percent: 1, unhealthy_percent: 2, disconnected_percent: 3, min_agents: 4 },
+    gates: { failed_percent: 1, unhealthy_percent: 2, disconnected_percent: 3, min_agents: 4, require_data: true },
     on_gate: 'pause',
     window: { days: ['sat'], from: '22:00', to: '24:00', time_zone: 'Europe/Oslo' },
   }

@@ -18,6 +18,7 @@ export interface StageDraft {
 export interface PlanDraft {
   stages: StageDraft[]
   gates: Record<keyof typeof DEFAULT_GATES, string>
+  requiresData: boolean
   onGate: 'rollback' | 'pause'
   /** A time in the browser's zone; null to start at once. */
   startAt: string | null
@@ -45,7 +46,8 @@ const SUGGESTED: GroupPlan = {
 /** Fills the form with a plan, or with a suggestion if there is none. */
 export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): PlanDraft {
   const { stages, gates, on_gate, window } = plan ?? SUGGESTED
-  const limits = Object.entries({ ...DEFAULT_GATES, ...gates }).map(([key, limit]) => [key, String(limit)])
+  const { require_data = false, ...numbers } = { ...DEFAULT_GATES, ...gates }
+  const limits = Object.entries(numbers).map(([key, limit]) => [key, String(limit)])
   return {
     stages: stages.map(({ name, selector, percent, soak_seconds, advance }) => ({
       name: name ?? '',
@@ -54,6 +56,7 @@ export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): P
       isManual: advance === 'manual',
     })),
     gates: Object.fromEntries(limits),
+    requiresData: require_data,
     onGate: on_gate ?? 'rollback',
     startAt: null,
     hasWindow: Boolean(window),
@@ -95,9 +98,10 @@ export function parseDraft(draft: PlanDraft) {
   // `toJSON` returns null for an invalid date.
   const startAt = draft.startAt === null ? undefined : new Date(draft.startAt).toJSON()
   if (startAt === null) errors['/start_at'] = 'Enter a date and a time.'
+  const limits = Object.entries(draft.gates).map(([key, text]) => [key, integer(text, `/gates/${key}`)])
   const plan: GroupPlan = {
     stages,
-    gates: Object.fromEntries(Object.entries(draft.gates).map(([key, text]) => [key, integer(text, `/gates/${key}`)])),
+    gates: { ...Object.fromEntries(limits), require_data: draft.requiresData },
     on_gate: draft.onGate,
     // A time field cannot hold 24:00.
     window: draft.hasWindow ? { ...draft.window, to: draft.window.to.replace('00:00', '24:00') } : undefined,

@@ -8,6 +8,7 @@ const KEYS: [string[], string][] = [
   [['k', '↑'], 'Previous agent in the list'],
   [['x'], 'Select the agent; with Shift and a click a whole range'],
   [['Backspace'], 'In an empty filter field: remove the last condition'],
+  [['←', '↑', '↓', '→'], 'Move through the flow diagram, or along a chart'],
   [['Esc', 'Tab'], 'Leave the editor; Tab alone indents'],
 ]
 

@@ -74,6 +74,7 @@ function RollOutDialog({ group, onClose }: DialogProps) {
       title={`Roll out to ${group.name}`}
       verb={version ? `Roll out ${name}@${version}` : 'Roll out'}
       change={change()}
+      hasDataGate={group.telemetry === 'on'}
       openRollout={group.rollout}
       aside={
         <LinkButton mr="auto" to="/rollouts/new" search={search}>

@@ -11,6 +11,7 @@ import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
 import { Time } from '~/ui/Time'
 import { Banners } from './Banners'
+import { Flow } from './Flow'
 import { GroupActions } from './GroupActions'
 import { History } from './History'
 import { Members } from './Members'
@@ -64,6 +65,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
     <div className={columns.columns}>
       <div>
         <Versions group={group} />
+        <Flow group={group} />
         <Plan group={group} />
       </div>
       <div>

@@ -13,7 +13,8 @@ function rulesText({ gates, on_gate, window }: Omit<GroupPlan, 'stages'>) {
   const { failed_percent, unhealthy_percent, disconnected_percent } = { ...DEFAULT_GATES, ...gates }
   const limits = `${failed_percent} % fail, ${unhealthy_percent} % turn unhealthy, or ${disconnected_percent} % disconnect`
   const hours = window ? ` Its change window is ${windowText(window)}.` : ''
-  return `A rollout ${on_gate === 'pause' ? 'pauses' : 'is rolled back'} if ${limits}.${hours}`
+  const data = gates?.require_data ? ' A stage waits for evidence that data arrives.' : ''
+  return `A rollout ${on_gate === 'pause' ? 'pauses' : 'is rolled back'} if ${limits}.${data}${hours}`
 }
 
 /** The plan that every change of the group follows. */

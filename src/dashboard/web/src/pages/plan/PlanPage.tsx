@@ -6,8 +6,9 @@ import { useState } from 'react'
 import { ApiError } from '~/api/client'
 import { groupsQuery } from '~/api/groups'
 import { openRolloutQuery, rolloutPreviewQuery } from '~/api/rollouts'
-import type { NewRollout } from '~/api/types'
+import type { ExpectedDrop, NewRollout } from '~/api/types'
 import { EffectView } from '~/changes/EffectView'
+import { ExpectedDropFields } from '~/changes/ExpectedDropFields'
 import { LOCAL_ZONE } from '~/domain/format'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps, type PlanDraft } from '~/plan/draft'
 import { GateFields } from '~/plan/GateFields'
@@ -43,7 +44,8 @@ function usePreview(request: NewRollout, isComplete: boolean) {
 export function PlanPage() {
   const { group = '', configuration = '', version } = route.useSearch()
   const target = `${group} ${configuration} ${version}`
-  const standing = useQuery(groupsQuery()).data?.find(({ name }) => name === group)?.plan
+  const { plan: standing, telemetry } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
+  const [drop, setDrop] = useState<ExpectedDrop>()
   const [edited, setDraft] = useState<PlanDraft>()
   const draft = edited ?? draftOf(standing, LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()
@@ -54,6 +56,7 @@ export function PlanPage() {
     start_at: startAt,
     group,
     configuration: { name: configuration, version: version ? Number(version) : undefined },
+    expected_drop: telemetry === 'on' ? drop : undefined,
     replaces: open?.id,
     allow_missing: allowsMissingFor === target,
   }
@@ -85,6 +88,7 @@ export function PlanPage() {
           <GateFields {...fields} />
           <ScheduleFields {...fields} />
         </div>
+        {telemetry === 'on' && <ExpectedDropFields value={drop} onChange={setDrop} />}
         {preview && (
           <Section title="Effect">
             <div className={classes.stack}>

@@ -1,0 +1,110 @@
+import { lazy, Suspense, type KeyboardEvent, type ReactNode } from 'react'
+import { clock } from '~/domain/figures'
+import { setCursor, useCursor } from './cursor'
+import type { Values } from './series'
+import classes from './Chart.module.css'
+
+const Plot = lazy(() => import('./Plot'))
+
+export type Look = 'main' | 'reference' | 'lost' | 'plain'
+
+export interface Line {
+  label: string
+  look: Look
+  values: Values
+  /** The figure beside the label, if it is not the last value. */
+  figure?: number | null
+  isAlarming?: boolean
+}
+
+export interface Marker {
+  at: string
+  label: string
+}
+
+export interface PlotProps {
+  /** Seconds since 1970, one for each value of a line. */
+  times: number[]
+  lines: Line[]
+  markers: Marker[]
+  format: (value: number | null) => string
+  /** The axis reaches at least this value. */
+  least?: number
+  /** 2 for an axis of bytes. */
+  base?: 2 | 10
+  height: number
+}
+
+interface Props extends PlotProps {
+  title: string
+  aside?: ReactNode
+  /** Replaces the plot while there are too few points for a line. */
+  fallback?: ReactNode
+  /** Whether a narrow screen shows only the figures. */
+  isMinor?: boolean
+}
+
+/** A sample of a line, for a legend. */
+export const LineKey = ({ look }: { look: Look }) => <i className={classes.key} data-look={look} />
+
+/** Lines over time. The figures above them are text, and follow the cursor. */
+export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
+  const { times, lines, format, height } = plot
+  const cursor = useCursor()
+  const index = cursor === undefined ? -1 : times.indexOf(cursor)
+  const figureOf = ({ values, figure }: Line) =>
+    (index >= 0 ? values[index] : figure === undefined ? values.at(-1) : figure) ?? null
+  const onKeyDown = (event: KeyboardEvent) => {
+    const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key]
+    if (event.key === 'Escape') setCursor(undefined)
+    if (!step || event.altKey) return
+    event.preventDefault()
+    setCursor(index < 0 ? times.at(-1) : (times[index + step] ?? cursor))
+  }
+  return (
+    <div className={classes.chart} data-minor={isMinor || undefined}>
+      <header>
+        <h3>{title}</h3>
+        {index >= 0 ? <span className="quiet">{clock(times[index]! * 1_000)}</span> : aside}
+      </header>
+      <ul className={classes.figures}>
+        {lines.map((line) => (
+          <li key={line.label}>
+            {lines.length > 1 && (
+              <>
+                <LineKey look={line.look} /> {line.label}
+              </>
+            )}
+            <strong
+              data-alarming={line.isAlarming || (line.look === 'lost' && Boolean(figureOf(line))) || undefined}
+              data-unknown={figureOf(line) === null || undefined}
+            >
+              {format(figureOf(line))}
+            </strong>
+          </li>
+        ))}
+      </ul>
+      {times.length > 1 ? (
+        <div
+          className={classes.plot}
+          style={{ height }}
+          role="slider"
+          tabIndex={0}
+          aria-label={`${title}, over time`}
+          aria-valuemin={0}
+          aria-valuemax={times.length - 1}
+          aria-valuenow={index < 0 ? times.length - 1 : index}
+          aria-valuetext={`${clock(times.at(index)! * 1_000)}: ${lines.map((line) => `${line.label} ${format(figureOf(line))}`).join(', ')}`}
+          onKeyDown={onKeyDown}
+          onBlur={() => setCursor(undefined)}
+        >
+          <Suspense fallback={<div aria-busy="true" />}>
+            <Plot {...plot} cursor={times[index]} />
+          </Suspense>
+        </div>
+      ) : (
+        (fallback ?? <p className={classes.none}>The chart begins with the second report.</p>)
+      )}
+    </div>
+  )
+}

@@ -1,0 +1,146 @@
+/** Draws a chart with uPlot, which is loaded with the first chart. */
+import { useComputedColorScheme } from '@mantine/core'
+import { useElementSize, useMergedRef } from '@mantine/hooks'
+import { useEffect, useRef } from 'react'
+import uPlot from 'uplot'
+import 'uplot/dist/uPlot.min.css'
+import { clock } from '~/domain/figures'
+import type { Look, PlotProps } from './Chart'
+import { setCursor } from './cursor'
+import { ticksOf } from './series'
+
+const FONT_PX = 11.5
+const MARKER_ROOM = 20
+const DAY_SECONDS = 86_400
+
+/** A canvas knows no CSS variables. */
+const token = (name: string) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`)
+
+function hatching({ ctx }: uPlot) {
+  const size = Math.round(7 * uPlot.pxRatio)
+  const tile = new OffscreenCanvas(size, size).getContext('2d')!
+  tile.fillStyle = token('bad-tint')
+  tile.fillRect(0, 0, size, size)
+  tile.strokeStyle = token('bad-fill')
+  tile.lineWidth = uPlot.pxRatio
+  tile.stroke(new Path2D(`M0 ${size}L${size} 0`))
+  return ctx.createPattern(tile.canvas, 'repeat')!
+}
+
+const LOOKS: Record<Look, () => uPlot.Series> = {
+  main: () => ({ stroke: token('busy-icon'), width: 2 }),
+  reference: () => ({ stroke: token('text-2'), width: 1.25, dash: [4 * uPlot.pxRatio, 3 * uPlot.pxRatio] }),
+  lost: () => ({ stroke: token('bad-icon'), width: 1.5, fill: hatching }),
+  plain: () => ({ stroke: token('text-2'), width: 1.5 }),
+}
+
+/** Draws a line at each marker. The newest come first, and a label that would cover another is left out. */
+function drawMarkers(plot: uPlot, { markers, times }: PlotProps) {
+  const { ctx, bbox } = plot
+  const pixel = uPlot.pxRatio
+  let free = Infinity
+  ctx.save()
+  Object.assign(ctx, { font: `${FONT_PX * pixel}px ${token('font')}`, textAlign: 'left', textBaseline: 'top' })
+  for (const { at, label } of markers.toReversed()) {
+    const time = Math.min(Date.parse(at) / 1_000, times.at(-1)!)
+    if (time < times[0]!) continue
+    const x = Math.round(plot.valToPos(time, 'x', true))
+    const width = ctx.measureText(label).width + 5 * pixel
+    const [left, right] = x < width ? [x + 5 * pixel, x + width] : [x - width, x]
+    const top = right < free ? 2 * pixel : bbox.top
+    ctx.fillStyle = token('text-3')
+    ctx.fillRect(x, top, pixel, bbox.top + bbox.height - top)
+    if (right >= free) continue
+    ctx.fillStyle = token('text-2')
+    ctx.fillText(label, left, 3 * pixel)
+    free = Math.min(left, x) - 6 * pixel
+  }
+  ctx.restore()
+}
+
+/** A value between two gaps has no line, so it gets a dot. */
+const lonePoints = ({ data }: uPlot, line: number) =>
+  [...data[line]!].flatMap((value, at, all) => (value != null && all[at - 1] == null && all[at + 1] == null ? at : []))
+
+function optionsOf(props: PlotProps, width: number): uPlot.Options {
+  const { times, lines, format, least = 0, base, height } = props
+  const most = Math.max(least, ...lines.flatMap(({ values }) => values.map((value) => value ?? 0)))
+  const ticks = ticksOf(most, base)
+  const labels = ticks.map((tick) => (tick ? format(tick) : '0'))
+  const span = times.at(-1)! - times[0]!
+  const timeLabel = (time: number) =>
+    span > 2 * DAY_SECONDS
+      ? new Date(time * 1_000).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })
+      : clock(time * 1_000)
+  const steps =
+    span > 2 * DAY_SECONDS
+      ? [1, 2, 7].map((days) => days * DAY_SECONDS)
+      : [1, 2, 5, 10, 30, 60, 180, 360, 720, 1_440].map((minutes) => minutes * 60)
+  const axis = { font: `${FONT_PX}px ${token('font')}`, stroke: token('text-3'), gap: 4 }
+  const rule = { stroke: token('line'), width: 1 }
+  return {
+    width,
+    height,
+    padding: [MARKER_ROOM, 14, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
+    scales: { y: { range: [0, Math.max(most, ticks.at(-1)!)] } },
+    axes: [
+      {
+        ...axis,
+        size: 24,
+        space: 56,
+        incrs: steps,
+        grid: { show: false },
+        ticks: { ...rule, size: 4 },
+        values: (_, marks) => marks.map(timeLabel),
+      },
+      {
+        ...axis,
+        size: 8 + 6.5 * Math.max(...labels.map(({ length }) => length)),
+        grid: rule,
+        ticks: { show: false },
+        splits: ticks,
+        values: labels,
+      },
+    ],
+    series: [
+      {},
+      ...lines.map(({ look }) => ({ ...LOOKS[look](), points: { show: false, size: 4, filter: lonePoints } })),
+    ],
+    hooks: {
+      draw: [(plot) => drawMarkers(plot, props)],
+    },
+  }
+}
+
+/** Failed items are drawn only where there are some, so that a red line always means a loss. */
+const dataOf = ({ times, lines }: PlotProps): uPlot.AlignedData => [
+  times,
+  ...lines.map(({ look, values }) => (look === 'lost' ? values.map((value) => value || null) : values)),
+]
+
+export default function Plot({ cursor, ...props }: PlotProps & { cursor?: number }) {
+  const { ref, width } = useElementSize<HTMLDivElement>()
+  const frame = useRef<HTMLDivElement>(null)
+  const plot = useRef<uPlot>(undefined)
+  const scheme = useComputedColorScheme()
+  const content = JSON.stringify([dataOf(props), props.markers])
+  useEffect(() => {
+    if (!width) return
+    // The colours of a new scheme are in the document only after this effect.
+    const request = requestAnimationFrame(() => {
+      const drawn = new uPlot(optionsOf(props, width), dataOf(props), frame.current!)
+      drawn.over.addEventListener('pointermove', ({ offsetX }) => setCursor(props.times[drawn.posToIdx(offsetX)]))
+      drawn.over.addEventListener('pointerleave', () => setCursor(undefined))
+      plot.current?.destroy()
+      plot.current = drawn
+    })
+    return () => cancelAnimationFrame(request)
+  }, [content, width, scheme])
+  useEffect(() => () => plot.current?.destroy(), [])
+  useEffect(() => {
+    plot.current?.setCursor({ left: cursor === undefined ? -10 : plot.current.valToPos(cursor, 'x'), top: 0 })
+  }, [cursor])
+  return <div ref={useMergedRef(ref, frame)} />
+}

@@ -1,0 +1,29 @@
+import { expect, it } from 'vitest'
+import { signals } from '~/domain/flow-samples'
+import { ticksOf, timesOf, valuesOf } from './series'
+
+const seriesAt = (...minutes: number[]) => ({
+  step_seconds: 60,
+  markers: [],
+  points: minutes.map((minute) => ({
+    at: new Date(minute * 60_000).toJSON(),
+    signals: signals({}),
+    memory_bytes: minute,
+    cpu_cores: null,
+  })),
+})
+
+it('aligns series, and leaves a gap for a missing minute', () => {
+  const [one, other] = [seriesAt(1, 3), seriesAt(4)]
+  const times = timesOf(one, other)
+  expect(times).toEqual([60, 120, 180, 240])
+  expect(valuesOf(one, times, (point) => point.memory_bytes)).toEqual([1, null, 3, null])
+  expect(timesOf(seriesAt())).toEqual([])
+})
+
+it('starts every axis at zero, with round marks', () => {
+  expect(ticksOf(11_400)).toEqual([0, 5_000, 10_000, 15_000])
+  expect(ticksOf(1.04)).toEqual([0, 0.5, 1])
+  expect(ticksOf(0)).toEqual([0, 0.5, 1])
+  expect(ticksOf(1.3 * 2 ** 30, 2)).toEqual([0, 2 ** 29, 2 ** 30, 3 * 2 ** 29])
+})

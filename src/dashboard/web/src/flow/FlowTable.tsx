@@ -1,0 +1,75 @@
+import type { ReactNode } from 'react'
+import type { FleetFlow, Rates } from '~/api/types'
+import { rate } from '~/domain/figures'
+import { ratesTone } from '~/domain/flow'
+import table from '~/ui/Table.module.css'
+import { Toned } from '~/ui/Toned'
+import { RatesBar } from './RatesBar'
+import classes from './FlowTable.module.css'
+
+interface FlowRow {
+  key: string
+  name: ReactNode
+  rates: Rates
+  /** The edges on which the data leaves. */
+  edges: FleetFlow['edges']
+}
+
+/** A rate of failed items, which stands out unless it is zero. */
+export const Failed = ({ value, children }: { value: number; children?: string }) => (
+  <span className={value ? classes.failed : 'quiet'}>
+    {rate(value)}
+    {children}
+  </span>
+)
+
+/** The outcomes of the data, with one row for each signal or group. */
+export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: FlowRow[]; isOld: boolean }) => (
+  <div className={classes.frame} data-stale={isOld || undefined}>
+    <table className={table.table}>
+      <thead>
+        <tr>
+          <th>{heading}</th>
+          <th className={table.number}>Received</th>
+          <th className={classes.bar}>Outcome</th>
+          <th className={`${table.number} ${classes.extra}`}>Filtered</th>
+          <th className={table.number}>Failed</th>
+          <th className={table.number}>Sent</th>
+          <th className={classes.extra}>To</th>
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map(({ key, name, rates, edges }) => (
+          <tr key={key}>
+            <td>
+              <Toned
+                tone={ratesTone(
+                  rates,
+                  edges.some(({ losing }) => losing > 0),
+                  isOld,
+                )}
+              >
+                {name}
+              </Toned>
+              {rates.refused > 0 && <p className="quiet">{rate(rates.refused)} refused</p>}
+            </td>
+            <td className={table.number}>{rate(rates.accepted)}</td>
+            <td className={classes.bar}>
+              <RatesBar rates={rates} />
+            </td>
+            <td className={`${table.number} ${classes.extra}`}>{rate(rates.filtered)}</td>
+            <td className={table.number}>
+              <Failed value={rates.failed} />
+            </td>
+            <td className={table.number}>{rate(rates.sent)}</td>
+            <td className={classes.extra}>
+              {edges.map(({ to }) => (
+                <p key={to}>{to}</p>
+              ))}
+            </td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  </div>
+)

@@ -1,0 +1,32 @@
+import type { FlowSeries, Rates, Signal, VersionMarker } from '~/api/types'
+import { Chart, type Marker } from '~/charts/Chart'
+import { timesOf, valuesOf } from '~/charts/series'
+import { rate } from '~/domain/figures'
+import { ITEMS } from '~/domain/flow'
+import { capitalize, versionName } from '~/domain/format'
+
+const changeOf = ({ from, to }: VersionMarker) =>
+  from?.name === to.name && from.version !== to.version ? `${versionName(from)} → ${to.version}` : versionName(to)!
+
+export const markersOf = ({ markers }: FlowSeries, isShort = false): Marker[] =>
+  markers.map((marker) => ({ at: marker.at, label: isShort ? versionName(marker.to)! : changeOf(marker) }))
+
+/** The received, sent and failed items of one signal over time. */
+export function RatesChart({ series, signal }: { series: FlowSeries; signal: Signal }) {
+  const times = timesOf(series)
+  const of = (key: keyof Rates) => valuesOf(series, times, ({ signals }) => signals[signal][key])
+  return (
+    <Chart
+      title={`${capitalize(ITEMS[signal])} per second`}
+      height={180}
+      times={times}
+      format={rate}
+      markers={markersOf(series)}
+      lines={[
+        { label: 'received', look: 'reference', values: of('accepted') },
+        { label: 'sent', look: 'main', values: of('sent') },
+        { label: 'failed', look: 'lost', values: of('failed') },
+      ]}
+    />
+  )
+}

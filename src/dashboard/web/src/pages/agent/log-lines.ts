@@ -1,0 +1,21 @@
+/** Filters and joins the lines of a collector's log. */
+import type { LogLine } from '~/api/types'
+import { groupBy } from '~/domain/group-by'
+
+export const LEVELS = { All: undefined, Warnings: ['warn', 'error', 'fatal'], Errors: ['error', 'fatal'] }
+
+export interface JoinedLine extends LogLine {
+  repeats: number
+  /** The time of the first of the equal lines. */
+  since: string
+}
+
+/** Returns the matching lines, newest first. Equal lines are joined at the place of the newest. */
+export function joined(lines: LogLine[], text: string, levels?: string[]): JoinedLine[] {
+  const wordsOf = ({ component, message, error }: LogLine) => [component, message, error].join('\n')
+  const matching = lines.filter(
+    (line) => (levels?.includes(line.level) ?? true) && wordsOf(line).toLowerCase().includes(text.trim().toLowerCase()),
+  )
+  const groups = groupBy(matching.toReversed(), (line) => `${line.level} ${wordsOf(line)}`)
+  return [...groups.values()].map((equal) => ({ ...equal[0]!, repeats: equal.length, since: equal.at(-1)!.at }))
+}

@@ -1,0 +1,122 @@
+import { SegmentedControl } from '@mantine/core'
+import { useDisclosure } from '@mantine/hooks'
+import { useQuery } from '@tanstack/react-query'
+import { Link } from '@tanstack/react-router'
+import { useState } from 'react'
+import { flowQuery } from '~/api/flow'
+import type { FleetFlow } from '~/api/types'
+import { clock } from '~/domain/figures'
+import { coverageText, flowText, hasTraffic, isStale, SIGNALS, signalTone, worstSignal } from '~/domain/flow'
+import { capitalize, count } from '~/domain/format'
+import { RatesChart } from '~/flow/RatesChart'
+import { Loaded } from '~/ui/Loaded'
+import { Page } from '~/ui/Page'
+import { Section } from '~/ui/Section'
+import tabs from '~/ui/Tabs.module.css'
+import { useNow } from '~/ui/Time'
+import { Toned } from '~/ui/Toned'
+import { FocusField } from './FocusField'
+import { Caveats, NoReports, NoTraffic } from './Gaps'
+import { Paths } from './Paths'
+import { Silent } from './Silent'
+import { Totals } from './Totals'
+import { RANGES, useView } from './view'
+import classes from './FlowPage.module.css'
+
+/** Whether there are figures to show, even if they are old. */
+const hasFigures = ({ agents, signals }: FleetFlow) =>
+  agents.reporting > 0 || SIGNALS.some((signal) => hasTraffic(signals[signal]))
+
+export function FlowPage() {
+  const { range, change } = useView()
+  const query = useQuery(flowQuery({ since: range.since }))
+  const flow = query.data
+  const isOld = isStale(flow?.at ?? null, useNow())
+  const isShown = flow && hasFigures(flow)
+  return (
+    <Page
+      title="Flow"
+      lead={
+        isShown && !isOld
+          ? `${flowText(flow)}${range.since ? ` Rates are means over the ${range.period}.` : ''}`
+          : 'The data that collectors receive, send and lose.'
+      }
+      actions={
+        <div className={classes.controls}>
+          {flow?.at && <span className="quiet">as of {clock(flow.at)}</span>}
+          <SegmentedControl
+            aria-label="Range"
+            value={range.label}
+            data={RANGES.map(({ label }) => label)}
+            onChange={(chosen) => change({ range: RANGES.find(({ label }) => label === chosen)?.since })}
+          />
+          {isShown && <FocusField flow={flow} />}
+        </div>
+      }
+    >
+      <Loaded query={query} rows={12}>
+        {(found) => (
+          <div className={classes.stack} data-stale={isOld || undefined}>
+            <Caveats flow={found} isOld={isOld} />
+            {isShown ? <Signals flow={found} isOld={isOld} /> : <NoReports flow={found} />}
+          </div>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
+
+function Signals({ flow, isOld }: { flow: FleetFlow; isOld: boolean }) {
+  const view = useView()
+  // A refresh must not switch the signal under the reader.
+  const [worst] = useState(() => worstSignal((signal) => signalTone(flow, signal)))
+  const signal = view.signal ?? worst
+  const [showsSilent, { toggle }] = useDisclosure(false)
+  const others = flow.agents.total - flow.agents.reporting
+  return (
+    <>
+      <div>
+        <div className={classes.signals}>
+          <nav className={tabs.tabs} aria-label="Signals">
+            {SIGNALS.map((name) => (
+              <Link
+                key={name}
+                from="/flow"
+                to="/flow"
+                search={(before) => ({ ...before, signal: name })}
+                replace
+                aria-current={name === signal ? 'page' : undefined}
+              >
+                <Toned tone={signalTone(flow, name, isOld)}>{capitalize(name)}</Toned>
+              </Link>
+            ))}
+          </nav>
+          <p className={classes.aside}>
+            {coverageText(flow.agents)}
+            {others > 0 && (
+              <button type="button" className="link" aria-expanded={showsSilent} onClick={toggle}>
+                {showsSilent ? 'Hide' : 'Show'} the other {count(others)}
+              </button>
+            )}
+          </p>
+        </div>
+        {showsSilent && others > 0 && <Silent flow={flow} />}
+        {hasTraffic(flow.signals[signal]) ? (
+          <>
+            <Totals rates={flow.signals[signal]} />
+            <Paths key={signal} flow={flow} signal={signal} isOld={isOld} />
+          </>
+        ) : (
+          <NoTraffic flow={flow} signal={signal} />
+        )}
+      </div>
+      {flow.series.points.some(({ signals }) => hasTraffic(signals[signal])) && (
+        <Section title={capitalize(view.range.period)} aside="All groups">
+          <div className={classes.chart}>
+            <RatesChart series={flow.series} signal={signal} />
+          </div>
+        </Section>
+      )}
+    </>
+  )
+}

@@ -1,0 +1,25 @@
+import { getRouteApi } from '@tanstack/react-router'
+import { SIGNALS } from '~/domain/flow'
+
+const route = getRouteApi('/flow')
+
+export const RANGES = [
+  { label: 'Now', since: undefined, period: 'last hour' },
+  { label: '1 h', since: '1h', period: 'last hour' },
+  { label: '24 h', since: '24h', period: 'last 24 hours' },
+  { label: '7 d', since: '7d', period: 'last 7 days' },
+] as const
+
+/** Reads and changes the signal, the range and the focus in the URL. */
+export function useView() {
+  const search = route.useSearch()
+  const navigate = route.useNavigate()
+  return {
+    signal: SIGNALS.find((signal) => signal === search.signal),
+    range: RANGES.find(({ since }) => since === search.range) ?? RANGES[0],
+    /** The name of a group or a destination. */
+    focus: search.focus,
+    change: (next: typeof search) =>
+      void navigate({ search: (before) => ({ ...before, ...next }), replace: true, resetScroll: false }),
+  }
+}
