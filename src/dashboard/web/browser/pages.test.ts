@@ -39,6 +39,18 @@ it('the overview needs less than 250 kB of scripts', async () => {
   expect(bytes).toBeLessThan(250_000)
 })
 
+it('a stopped rollout leads to its path in the flow, which the keyboard follows to a destination', async () => {
+  await show(tab, node, VIEWS['rollout-data']!)
+  await tab.getByRole('link', { name: 'Show in Flow' }).click()
+  const rows = tab.getByRole('group', { name: /^The way of/ })
+  await rows.getByRole('button', { pressed: true }).press('Escape')
+  await tab.waitForURL(({ searchParams }) => !searchParams.has('focus'))
+  for (const key of ['ArrowRight', 'ArrowRight', 'Enter']) await tab.keyboard.press(key)
+  await rows.locator('[data-kind=destination][aria-pressed=true]').waitFor()
+  await tab.locator('[role=slider] canvas').waitFor()
+  expect(errors.splice(0)).toEqual([])
+})
+
 it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted', async () => {
   const page = await newTab(node)
   await show(page, node, VIEWS.rollout!)

@@ -2,7 +2,8 @@
 import type { Page } from 'playwright-core'
 import { button, open, sees, settle } from './chromium'
 import { inspect, UNKNOWN_UID } from './inspect'
-import type { AmporaNode } from './node'
+import type { Rollout } from '../src/api/types'
+import { until, type AmporaNode } from './node'
 
 interface View {
   path: string | ((node: AmporaNode) => Promise<string>)
@@ -17,6 +18,11 @@ const agent =
     `/agents/${(await node.get(`/agents?limit=1&${new URLSearchParams({ filter })}`)).items[0].instance_uid}${query}`
 const rollout = (group: string) => async (node: AmporaNode) =>
   `/rollouts/${(await node.get(`/rollouts?group=${group}`)).items[0].id}`
+/** The rollout that the data gate has stopped. */
+const losingRollout = async (node: AmporaNode) => {
+  const find = async () => (await node.get('/rollouts')).items.find(({ data }: Rollout) => data?.verdict === 'losing')
+  return `/rollouts/${(await until('the data gate', find)).id}`
+}
 const clicks = (name: string | RegExp) => (page: Page) => button(page, name).click()
 const CRASHING = 'env=staging, region=us-east'
 
@@ -34,6 +40,7 @@ export const VIEWS: Record<string, View> = {
   agent: { path: agent(CRASHING), text: 'memory_limiter' },
   'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs gateway@1 as assigned' },
   'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: 'Applied gateway@1' },
+  'agent-logs': { path: agent('role=gateway', '?tab=logs'), text: 'Streaming restarts the collector twice' },
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'Lower the memory limit' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
@@ -52,6 +59,9 @@ export const VIEWS: Record<string, View> = {
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
   'rollout-failed': { path: rollout('prod-gateways'), text: 'the configuration contains' },
+  'rollout-data': { path: losingRollout, text: 'New against old' },
+  // A verdict shows that the agents have reported.
+  flow: { path: (node) => losingRollout(node).then(() => '/flow'), text: 'Filtered on purpose' },
   activity: { path: '/activity', text: 'was quarantined' },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },

@@ -76,7 +76,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
     span > 2 * DAY_SECONDS
       ? [1, 2, 7].map((days) => days * DAY_SECONDS)
       : [1, 2, 5, 10, 30, 60, 180, 360, 720, 1_440].map((minutes) => minutes * 60)
-  const axis = { font: `${FONT_PX}px ${token('font')}`, stroke: token('text-3'), gap: 4 }
+  const axis = { font: `${FONT_PX}px ${token('font')}`, stroke: token('text-3'), gap: 6 }
   const rule = { stroke: token('line'), width: 1 }
   return {
     width,
@@ -97,7 +97,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
       },
       {
         ...axis,
-        size: 8 + 6.5 * Math.max(...labels.map(({ length }) => length)),
+        size: 10 + 6.5 * Math.max(...labels.map(({ length }) => length)),
         grid: rule,
         ticks: { show: false },
         splits: ticks,
@@ -120,7 +120,10 @@ const dataOf = ({ times, lines }: PlotProps): uPlot.AlignedData => [
   ...lines.map(({ look, values }) => (look === 'lost' ? values.map((value) => value || null) : values)),
 ]
 
-export default function Plot({ cursor, ...props }: PlotProps & { cursor?: number }) {
+export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number }) {
+  // The area of a loss must not cover a line.
+  const lines = given.lines.toSorted((a, b) => Number(b.look === 'lost') - Number(a.look === 'lost'))
+  const props = { ...given, lines }
   const { ref, width } = useElementSize<HTMLDivElement>()
   const frame = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot>(undefined)

@@ -39,7 +39,7 @@ export function share(fraction: Figure): string {
 
 export function bytes(value: Figure): string {
   if (value == null) return UNKNOWN
-  const [size, unit] = BYTE_UNITS.find(([least]) => value >= least) ?? [2 ** 10, 'KiB']
+  const [size, unit] = BYTE_UNITS.find(([least]) => value >= (least / 1_024) * 1_000) ?? [2 ** 10, 'KiB']
   return `${value / size < 10 ? rounded(value / size, 2) : Math.round(value / size)}\u00a0${unit}`
 }
 

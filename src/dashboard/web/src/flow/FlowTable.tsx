@@ -32,10 +32,10 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
           <th>{heading}</th>
           <th className={table.number}>Received</th>
           <th className={classes.bar}>Outcome</th>
-          <th className={`${table.number} ${classes.extra}`}>Filtered</th>
+          <th className={table.number}>Filtered</th>
           <th className={table.number}>Failed</th>
           <th className={table.number}>Sent</th>
-          <th className={classes.extra}>To</th>
+          <th>To</th>
         </tr>
       </thead>
       <tbody>
@@ -53,16 +53,22 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
               </Toned>
               {rates.refused > 0 && <p className="quiet">{rate(rates.refused)} refused</p>}
             </td>
-            <td className={table.number}>{rate(rates.accepted)}</td>
+            <td className={table.number} data-label="received">
+              {rate(rates.accepted)}
+            </td>
             <td className={classes.bar}>
               <RatesBar rates={rates} />
             </td>
-            <td className={`${table.number} ${classes.extra}`}>{rate(rates.filtered)}</td>
-            <td className={table.number}>
+            <td className={table.number} data-label="filtered">
+              {rate(rates.filtered)}
+            </td>
+            <td className={table.number} data-label="failed">
               <Failed value={rates.failed} />
             </td>
-            <td className={table.number}>{rate(rates.sent)}</td>
-            <td className={classes.extra}>
+            <td className={table.number} data-label="sent">
+              {rate(rates.sent)}
+            </td>
+            <td className={classes.targets}>
               {edges.map(({ to }) => (
                 <p key={to}>{to}</p>
               ))}

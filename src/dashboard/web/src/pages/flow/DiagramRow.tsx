@@ -63,10 +63,9 @@ export function DiagramRow({ row, graph, width, isExact, ...button }: Props) {
   const refusalAt = isGateway ? top + LINE + 13 : top + LABEL + 13
   const [from, to] = [Math.min(top, y), Math.max(y + height, isGateway ? 0 : top + LABEL + (refused && LINE))]
   const detail = detailOf(row, isDestination)
-  const sentence = sentenceOf(row, isDestination)
   return (
-    <g className={classes.row} data-row={row.id} data-kind={row.kind} role="button" aria-label={sentence} {...button}>
-      <title>{sentence}</title>
+    <g className={classes.row} data-row={row.id} data-kind={row.kind} role="button" {...button}>
+      <title>{sentenceOf(row, isDestination)}</title>
       <rect
         className={classes.area}
         x={Math.min(left, x) - 4}

@@ -9,17 +9,18 @@ export interface Judgement {
 }
 
 const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
-  pending: { label: 'waits for reports', tone: 'busy' },
-  suspect: { label: 'may be lost', tone: 'warn' },
-  ok: { label: 'arrives', tone: 'ok' },
-  losing: { label: 'is lost', tone: 'bad' },
-  backend: { label: 'both versions lose', tone: 'warn' },
-  too_little_traffic: { label: 'too little to judge', tone: 'off' },
-  no_telemetry: { label: 'not reported', tone: 'off' },
+  pending: { label: 'Data is awaited', tone: 'busy' },
+  suspect: { label: 'Data may be lost', tone: 'warn' },
+  ok: { label: 'Data arrives', tone: 'ok' },
+  losing: { label: 'Data is lost', tone: 'bad' },
+  backend: { label: 'Both versions lose data', tone: 'warn' },
+  too_little_traffic: { label: 'Too little data to judge', tone: 'off' },
+  no_telemetry: { label: 'Data is not reported', tone: 'off' },
 }
 
 /** A newer node may report an unknown verdict. */
-export const verdictView = ({ verdict }: RolloutData): Judgement => VERDICTS[verdict] ?? { label: verdict, tone: 'off' }
+export const verdictView = ({ verdict }: RolloutData): Judgement =>
+  VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
 
 const isJudged = ({ verdict }: RolloutData) => ['ok', 'suspect', 'losing', 'backend'].includes(verdict)
 
