@@ -11,3 +11,8 @@ it('estimates the sizes of stages only if all are percentages', () => {
   expect(stageSizes([{ percent: 2 }, { percent: 25 }, { percent: 100 }], 1_240)).toEqual([25, 285, 930])
   expect(stageSizes([{ selector: 'canary=yes' }, { percent: 100 }], 1_240)).toBeUndefined()
 })
+
+it('takes the agents that lose data out of the confirmed ones', () => {
+  const counts = { agents: 8, confirmed: 3, failed: 0, unhealthy: 0, silent: 0 }
+  expect(sharesOf({ counts, state: 'paused' }, 2).map(({ count }) => count)).toEqual([1, 2, 0, 0, 5])
+})
