@@ -298,7 +298,7 @@ fn agent_record(n: u128) -> AgentRecord {
             body: Some(BodyHash([1; 32])),
         }),
         config: ConfigState {
-            reported_hash: Some(vec![7; 32]),
+            reported_hash: Some([7; 32].into()),
             status: ConfigStatus::Applied,
             ..ConfigState::default()
         },

@@ -38,7 +38,7 @@ fn the_backup_format_is_unchanged() {
     let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
     rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
     let mut agent = super::rows::agents().remove(0);
-    agent.health = Some(Health { healthy: false, precedes_offer: true, ..proposals::health() });
+    agent.health = Some(Health { healthy: false, ..proposals::health() });
     rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     let (mut writer, mut bytes) = Writer::begin(&header).unwrap();
     for (key, row) in &rows {

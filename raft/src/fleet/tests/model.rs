@@ -145,10 +145,10 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken(_)) && after.join_tokens != before.join_tokens;
     let system_count = if by_operator { 0 } else { system_audit_count(before, after, entry) };
     let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
-    // A change leaves one record for each edit that changes something, and one for an emergency.
+    // A change leaves one record for each edit that changes something, even if a later edit undoes that.
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
         if change.now.is_some() || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
-    let count = if may_leave_more { records.len().min(1) } else { records.len() };
+    let count = if may_leave_more { records.len().min(expected) } else { records.len() };
     assert_eq!(count, expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);

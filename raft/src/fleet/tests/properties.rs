@@ -7,7 +7,7 @@ use ampora_time::FleetTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
-use super::generate::changes::{changes, rollouts};
+use super::generate::changes::{changes, reports, rollouts};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
@@ -137,11 +137,11 @@ fn any_log_preserves_the_invariants() {
     assert_eq!(kinds, must_be_audited.into_inner().unwrap(), "kinds that left a record: {audited:?}");
 }
 
-/// Random logs of all kinds contain few changes, so this test draws only those, with the steps of their rollouts.
+/// Random logs of all kinds contain few changes, so this test draws only those, with steps of rollouts and reports.
 #[test]
 fn any_order_of_changes_preserves_the_invariants() {
     let by_operator = changes().prop_map(|change| change.by_operator("".into()));
-    let logs = prop::collection::vec(prop_oneof![3 => by_operator, 2 => rollouts()], 1..50);
+    let logs = prop::collection::vec(prop_oneof![3 => by_operator, 2 => rollouts(), 1 => reports()], 1..50);
     let config = Config { cases: 120, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let result = TestRunner::new_with_rng(config, rng).run(&logs, |proposals| {

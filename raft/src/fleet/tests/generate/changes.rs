@@ -90,6 +90,15 @@ pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
     ]
 }
 
+/// Generates reports of the agents 0 to 2: offers, their results, health and labels.
+pub(in crate::fleet::tests) fn reports() -> impl Strategy<Value = Proposal> {
+    let one = (0..3_u64, update(), any::<bool>()).prop_map(|(n, update, keeps_labels)| {
+        let description = update.description.filter(|_| !keeps_labels);
+        report(n, AgentUpdate { description, capabilities: None, components_hash: None, packages: None, ..update })
+    });
+    vec(one, 1..4).prop_map(|ops| batch(NODE, Epoch(1), 0, ops))
+}
+
 /// Generates the proposals with which nodes drive rollouts.
 pub(in crate::fleet::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
     let agents = || vec(agent(), 0..4);

@@ -1,6 +1,7 @@
 //! Checks the invariants of groups, rollouts and releases.
 
 use super::*;
+use crate::fleet::{Basis, Desired};
 use crate::records::{Group, Rollout};
 
 pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -11,6 +12,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(old.is_none_or(|old| only_rollout_advanced(old, group) || group.revision > old.revision), "{group:?}");
         check_releases(after, group);
     }
+    check_offers(after);
     for group in before.groups(None) {
         assert!(after.group(&group.name).is_some() || has_effect(&group.name));
     }
@@ -24,6 +26,20 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
             assert_eq!(group.rollout, Some(rollout.id));
             assert_eq!(after.quarantine(&group.name, rollout.to.id), None);
             assert!(rollout.from.iter().all(|from| after.release(from.id).is_some()), "the way back is lost");
+        }
+    }
+}
+
+/// An agent is offered only releases that can be rendered. A group gives out none that is quarantined, unless it had
+/// settled there before. Any other release comes from a rollout that is under way.
+fn check_offers(fleet: &Fleet) {
+    for agent in fleet.agents(None) {
+        let Desired { group, version: Some(release), basis, .. } = fleet.desired(agent) else { continue };
+        assert!(fleet.release(release.id).is_some(), "{agent:?}");
+        if let Some(group) = group.filter(|_| basis != Basis::Kept) {
+            let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == release.id);
+            assert!(is_settled || fleet.quarantine(&group.name, release.id).is_none(), "{agent:?}");
+            assert!(is_settled || matches!(basis, Basis::Rollout(id) if fleet.rollout(id).unwrap().is_under_way()));
         }
     }
 }
