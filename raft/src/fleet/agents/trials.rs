@@ -163,7 +163,10 @@ impl Fleet {
     pub fn way_back_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
         let is_unproven = |trial: &Trial| {
             let rollout = self.rollout_of(trial);
-            !trial.was_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
+            // The confirmation may arrive in one update with the next offer.
+            let runs_it = || self.release(trial.release).is_some_and(|it| agent.runs(it.reference.hash));
+            let is_confirmed = trial.was_confirmed || agent.reports_status() && runs_it();
+            !is_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
         match agent.trial() {
             Some(trial) if agent.course.release == Some(trial.release) && is_unproven(trial) => trial.way_back,

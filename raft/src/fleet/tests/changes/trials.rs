@@ -61,6 +61,17 @@ fn the_way_back_skips_releases_that_never_settled() {
 }
 
 #[test]
+fn a_confirmation_that_is_merged_with_the_next_offer_sets_the_way_back() {
+    let mut log = Log::settled();
+    log.assign(2, Pace::AllAtOnce);
+    log.record_offer(1, 2);
+    log.assign(3, Pace::AllAtOnce);
+    log.update(1, AgentUpdate { sent_hash: Some(hash(3)), ..status_update(2, ConfigStatus::Applied, "") });
+    log.report_status(1, 3, ConfigStatus::Failed);
+    assert_eq!(log.desired(), [2, 3, 3, 3]);
+}
+
+#[test]
 fn a_push_tries_a_failed_release_again() {
     for target in [Target::Agent(uid(1)), crate::fleet::tests::bulk::target(Some(selector("*")), 4)] {
         let mut log = Log::offering();
