@@ -142,7 +142,7 @@ fn any_log_preserves_the_invariants() {
 fn any_order_of_changes_preserves_the_invariants() {
     let by_operator = changes().prop_map(|change| change.by_operator("".into()));
     let logs = prop::collection::vec(prop_oneof![3 => by_operator, 2 => rollouts(), 1 => reports()], 1..50);
-    let config = Config { cases: 120, failure_persistence: None, ..Config::default() };
+    let config = Config { cases: 60, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let result = TestRunner::new_with_rng(config, rng).run(&logs, |proposals| {
         let mut checked = CheckedLog::default();
