@@ -54,6 +54,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'rollout.pause': ({ target }) => `paused the rollout of ${target}`,
   'rollout.resume': ({ target }) => `resumed the rollout of ${target}`,
   'rollout.rollback': ({ target }) => `rolled back ${target}`,
+  'rollout.replace': ({ target }) => `replaced the open rollout of ${target}`,
   'rollout.take_over': ({ target }) => `took over rollout ${target} from another cluster`,
   'region.invite': ({ target }) => `invited cluster ${target}`,
   'region.accept': ({ target }) => `accepted the invitation for ${target}`,
