@@ -11,7 +11,7 @@ use super::desired::Basis;
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::limits::WAYS_BACK_MAX;
+use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
 use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, Trial};
 use crate::rows::RowKey;
@@ -86,7 +86,7 @@ impl Fleet {
     }
 
     /// Finds the release whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
-    /// overtaken by a pause or a rollback on its way to the log.
+    /// overtaken by any change on its way to the log.
     fn find_offer(
         &self,
         before: &AgentRecord,
@@ -104,9 +104,14 @@ impl Fleet {
         if let Some(release) = desired.version.filter(|release| release.hash == hash) {
             return Some((release.id, desired.basis));
         }
-        let latest = desired.group?.rollout.and_then(|id| self.rollout(id));
-        let latest = latest.filter(|latest| was_sent && latest.to.hash == hash)?;
-        Some((latest.to.id, Basis::Rollout(latest.id)))
+        if !was_sent {
+            return None;
+        }
+        // The agent may have left the group that made the offer, and that group may have been deleted.
+        let groups = [desired.group.as_ref().map(|group| &group.name), before.course.group.as_ref()];
+        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|rollout| rollout.to.hash == hash);
+        let maker = recent().find(|rollout| groups.contains(&Some(&rollout.group))).or_else(|| recent().next())?;
+        Some((maker.to.id, Basis::Rollout(maker.id)))
     }
 
     /// Records that the agent was given a release. Returns `true` if that begins a trial.
