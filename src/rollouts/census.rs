@@ -136,7 +136,12 @@ impl Census {
             Some(at) if at <= now => self.due.extend((self.due.len() < FAILED_STEP).then_some(agent.uid)),
             _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
         }
-        let standing = self.discount_guest(fleet, agent, standing);
+        let guest_token = self.guest_token(fleet, agent);
+        let standing = match guest_token {
+            Some(token) if Standing::AGAINST.contains(&standing) => self.count_vote(token, standing),
+            _ if standing == Standing::Works && member_of.is_none() => Standing::Left,
+            _ => standing,
+        };
         let failure = trial.and_then(|trial| trial.failure.as_deref());
         if let Some(failure) = failure {
             count_message(&mut self.failures, agent.uid, &failure.message);
@@ -163,25 +168,25 @@ impl Census {
                 let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && failure.is_none();
                 let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
                 self.coverage.add_uncovered(stages, rollout.to.hash, agent, is_ready);
+                self.coverage.note_guest(guest_token.is_some());
             }
             if trial.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(rollout.to.hash));
     }
 
-    /// Replaces a standing that speaks against the release if the agent is a guest.
-    fn discount_guest(&mut self, fleet: &Fleet, agent: &AgentRecord, standing: Standing) -> Standing {
-        if !self.has_dedicated_token || !Standing::AGAINST.contains(&standing) {
-            return standing;
-        }
-        let group = fleet.group(&self.rollout.group);
-        let is_guest = group.is_some_and(|group| group.selector.depends_on_reports(&agent.server_labels));
-        let Some(enrollment) = fleet.enrollment(agent.uid).filter(|_| is_guest) else {
-            return standing;
-        };
+    /// Returns the enrollment token of an agent if the agent is a guest.
+    fn guest_token<'a>(&self, fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<str>> {
+        let group = self.has_dedicated_token.then(|| fleet.group(&self.rollout.group))??;
+        let enrollment = fleet.enrollment(agent.uid)?;
+        group.selector.depends_on_reports(&agent.server_labels).then_some(&enrollment.token)
+    }
+
+    /// Counts the standing of a guest that speaks against the release, and returns the standing that replaces it.
+    fn count_vote(&mut self, token: &Arc<str>, standing: Standing) -> Standing {
         if matches!(standing, Standing::Failed | Standing::Unhealthy) {
             let gate = if standing == Standing::Failed { Gate::Failed } else { Gate::Unhealthy };
-            self.guest_votes.entry(Arc::clone(&enrollment.token)).or_insert(gate);
+            self.guest_votes.entry(Arc::clone(token)).or_insert(gate);
         }
         Standing::Guest
     }

@@ -17,6 +17,8 @@ pub struct UncoveredAgent {
     /// Whether the agent is connected.
     pub is_connected: bool,
     pub(crate) is_healthy: bool,
+    /// Whether it is a guest of the group; see [`crate::census`].
+    pub(crate) is_guest: bool,
     pub(crate) first_seen: WallTime,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
@@ -45,6 +47,7 @@ impl Coverage {
             uid: record.uid,
             is_connected,
             is_healthy: !record.is_unhealthy(),
+            is_guest: false,
             first_seen: record.first_seen,
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
@@ -52,6 +55,13 @@ impl Coverage {
                 selector.is_some_and(|selector| selector.matches(record))
             }),
         });
+    }
+
+    /// Notes whether the uncovered member that was added last is a guest.
+    pub(crate) fn note_guest(&mut self, is_guest: bool) {
+        if let Some(last) = self.uncovered.last_mut() {
+            last.is_guest = is_guest;
+        }
     }
 
     /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
@@ -75,16 +85,17 @@ impl Coverage {
         self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
     }
 
-    /// Returns the number of those that are not unhealthy.
-    pub(crate) fn connected_and_healthy(&self) -> u32 {
-        self.uncovered.iter().map(|agent| u32::from(agent.is_connected && agent.is_healthy)).sum()
+    /// Returns the number of those that could give evidence, because they are neither unhealthy nor guests.
+    pub(crate) fn possible_witnesses(&self) -> u32 {
+        self.uncovered.iter().map(|it| u32::from(it.is_connected && it.is_healthy && !it.is_guest)).sum()
     }
 
-    /// Returns up to `count` uncovered members that are connected and eligible: healthy ones first, then by placement.
+    /// Returns up to `count` uncovered members that are connected and eligible, by placement. Guests and unhealthy agents
+    /// come last.
     pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
         let mut agents: Vec<_> =
             self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
-        agents.sort_unstable_by_key(|agent| (!agent.is_healthy, agent.placement));
+        agents.sort_unstable_by_key(|agent| (!agent.is_healthy, agent.is_guest, agent.placement));
         agents.iter().take(count as usize).map(|agent| agent.uid).collect()
     }
 
@@ -139,6 +150,9 @@ mod tests {
             let agents = (first..90).map(|at| UncoveredAgent {
                 uid: InstanceUid::from_u128(at.into()),
                 is_connected: true,
+                is_healthy: true,
+                is_guest: false,
+                first_seen: WallTime::ZERO,
                 placement: at * percent,
                 matches_stage: [false; STAGES_MAX],
             });
@@ -148,6 +162,6 @@ mod tests {
         // A single agent at 89 % is listed by uid, so the threshold drops to the requested 10 %.
         assert_eq!(tightened(89), (10, 1));
         // Only `STAGE_NAMED_MAX` of 90 agents can be listed, so the threshold must still cover the others.
-        assert_eq!(tightened(0), (73, STAGE_NAMED_MAX));
+        assert_eq!(tightened(0), (89 - STAGE_NAMED_MAX as u64, STAGE_NAMED_MAX));
     }
 }

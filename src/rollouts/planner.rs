@@ -276,7 +276,7 @@ impl Planner<'_> {
             return (1, 0);
         }
         let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
-        let can_get_none = stage.members() == 0 || !has_selector && census.coverage.connected_and_healthy() == 0;
+        let can_get_none = stage.members() == 0 || !has_selector && census.coverage.possible_witnesses() == 0;
         if self.witnesses(stage) > 0 || !can_get_none {
             return (stage[Works], stage.sum(Standing::AGAINST));
         }
@@ -300,14 +300,15 @@ impl Planner<'_> {
         }
         let mut vacating = Standing::GONE.to_vec();
         vacating.extend((self.now >= self.deadline).then_some(Expected));
-        vacating.extend((self.witnesses(stage) == 0).then_some(Excused));
+        vacating.extend([Excused, Guest].into_iter().filter(|_| self.witnesses(stage) == 0));
         let wanted = opened.size.clamp(1, u32::try_from(STAGE_NAMED_MAX).unwrap_or(1));
         let missing = wanted.checked_sub(stage.members() - stage.sum(&vacating)).filter(|missing| *missing > 0)?;
         let has_budget = self.census.reached()[Left] <= REPLACEMENTS_MAX * wanted;
-        let picked = self
-            .census
-            .coverage
-            .pick(missing, |agent| agent.is_healthy && (has_budget || agent.first_seen > self.rollout.started_at));
+        let picked = self.census.coverage.pick(missing, |agent| {
+            let is_new = agent.first_seen > self.rollout.started_at;
+            // No gate would stop a bad release that moves from guest to guest.
+            agent.is_healthy && (has_budget || is_new) && (!agent.is_guest || stage[Guest] == 0)
+        });
         let staying = self.census.named.iter().filter(|(_, standing)| !vacating.contains(standing));
         (!picked.is_empty()).then(|| Step::Replace(staying.map(|(uid, _)| *uid).chain(picked).collect()))
     }

@@ -9,7 +9,7 @@ use ampora_time::FleetTime;
 /// What is known about an agent and the release of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It is connected, has confirmed the release, and is not unhealthy.
+    /// It is a member, is connected, has confirmed the release, and is not unhealthy.
     Works,
     /// It is connected, and has not been sent the release.
     Unsent,
@@ -37,7 +37,7 @@ pub(crate) enum Standing {
     Guest,
     /// It can give no evidence: it has been unhealthy since before the offer, or it failed before the last resume.
     Excused,
-    /// It was sent the release, and has left cleanly.
+    /// It was sent the release, and has left cleanly, or works but has left the group.
     Left,
     /// It has not been sent the release, and cannot be reached.
     Absent,
