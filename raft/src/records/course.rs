@@ -13,7 +13,8 @@ use crate::ids::{ReleaseId, RolloutId};
 pub struct Course {
     /// The group that last gave the agent a release, or that the agent has entered by itself since.
     pub group: Option<Arc<str>>,
-    /// Whether the agent entered `group` by itself: as a new agent, or because its own labels changed.
+    /// Whether the agent entered `group` by itself, as a new agent or because its own labels changed, and has yet to be
+    /// given a release there.
     pub is_native: bool,
     /// Whether the record comes from a backup, and the agent has not yet said what it runs.
     pub is_unverified: bool,

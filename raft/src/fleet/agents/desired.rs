@@ -70,7 +70,7 @@ impl Fleet {
         let (version, basis) = match given {
             Some((release, basis)) if !has_failed => (Some(release), basis),
             Some((release, basis)) => {
-                let settled = group.as_deref().and_then(|group| admitted_release(group, agent));
+                let settled = group.as_deref().and_then(|group| admitted_release(self, group, agent));
                 let way_back = self.kept_release(agent).or(settled).filter(|way_back| way_back.id != release.id);
                 way_back.map_or((Some(release), basis), |way_back| (Some(way_back), Basis::Kept))
             }
@@ -110,7 +110,7 @@ impl Fleet {
             return Some((&quarantine.release, Basis::Settled));
         }
         let watching = open.filter(|open| open.settled_at.is_some());
-        Some((admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
+        Some((admitted_release(self, group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
     }
 
     /// Returns `true` if the release has failed on the agent. Only a new rollout tries again.
@@ -142,12 +142,21 @@ impl Fleet {
 }
 
 /// Returns the settled release of a group, unless the member must wait for a rollout or cannot run the release.
-fn admitted_release<'a>(group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
+fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
     let settled = group.settled.as_ref().filter(|settled| agent.can_run(settled))?;
     let course = &agent.course;
+    // An agent that the group gave its first release has no other way back.
+    let has_only_its_trial = course.group.as_ref() == Some(&group.name)
+        && agent.trial().is_some_and(|it| {
+            it.way_back.is_none()
+                && fleet.is_given_up(it)
+                && course.release == Some(it.release)
+                && it.release != settled.id
+        });
     let is_admitted = group.admission == Admission::All
         || course.is_native && course.group.as_ref() == Some(&group.name)
-        || agent.is_unconfigured();
+        || agent.is_unconfigured()
+        || has_only_its_trial;
     is_admitted.then_some(settled)
 }
 

@@ -31,8 +31,10 @@ impl Fleet {
         }
         let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
         if let Some(entered) = name(agent).filter(|entered| Some(*entered) != name(before)) {
+            let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
             let course = Arc::make_mut(&mut agent.course);
-            (course.group, course.is_native) = (Some(Arc::clone(entered)), true);
+            course.is_native = settled.is_some_and(|settled| course.release != Some(settled.id));
+            course.group = Some(Arc::clone(entered));
         }
     }
 
@@ -139,7 +141,7 @@ impl Fleet {
         let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
         let course = Arc::make_mut(&mut agent.course);
         course.release = Some(release);
-        if group.is_some() && group != course.group {
+        if group.is_some() {
             (course.group, course.is_native) = (group, false);
         }
         // An agent that is sent back from a withdrawn rollout keeps that trial, so that the rollback can count it.

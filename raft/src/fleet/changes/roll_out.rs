@@ -52,6 +52,12 @@ impl Situation<'_> {
         self.open.as_ref().filter(|open| open.is_under_way())
     }
 
+    /// Returns `true` if agents arrive, other than by a rename, that have something else than this release.
+    fn brings_other_than(&self, release: Option<&ReleaseRef>) -> bool {
+        let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.releases);
+        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != release.map(|it| it.id))
+    }
+
     /// Returns `true` if the operator has asked to leave the plan of `open`.
     fn leaves_plan_of(&self, open: &Rollout) -> bool {
         self.change.now.is_some() || self.change.replaces.contains(&open.id) || self.intent.cause == Cause::Reverted
@@ -88,12 +94,10 @@ impl Fleet {
             // Agents arrive for which the release of the open rollout is quarantined.
             return Err(Rejection::VersionQuarantined(group.name));
         }
-        let has_newcomers = it.arrival.is_some_and(|arrival| {
-            let releases = &arrival.releases;
-            it.intent.renames.is_none()
-                && releases.iter().any(|id| id.is_none() || *id != target.as_ref().map(|it| it.id))
-        });
-        if has_newcomers && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
+        let has_newcomers = it.brings_other_than(target.as_ref());
+        // An agent that brings the new release along must not be sent the settled one first.
+        let restricts = has_newcomers || group.settled.is_some() && it.brings_other_than(group.settled.as_ref());
+        if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
             group.admission = Admission::Natives;
             self.put_group_record(cx, group.clone());
         }
