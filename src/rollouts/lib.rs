@@ -9,3 +9,5 @@ pub mod phase;
 pub mod planner;
 pub mod schedule;
 mod standing;
+#[cfg(test)]
+mod tests;
