@@ -11,7 +11,7 @@ use super::desired::Basis;
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::limits::WAYS_BACK_MAX;
+use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
 use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, ReleaseRef, Trial};
 use crate::rows::RowKey;
@@ -31,8 +31,10 @@ impl Fleet {
         }
         let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
         if let Some(entered) = name(agent).filter(|entered| Some(*entered) != name(before)) {
+            let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
             let course = Arc::make_mut(&mut agent.course);
-            (course.group, course.is_native) = (Some(Arc::clone(entered)), true);
+            course.is_native = settled.is_some_and(|settled| course.release != Some(settled.id));
+            course.group = Some(Arc::clone(entered));
         }
     }
 
@@ -93,7 +95,7 @@ impl Fleet {
     }
 
     /// Finds the release whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
-    /// overtaken by a pause or a rollback on its way to the log.
+    /// overtaken by any change on its way to the log.
     fn find_offer(
         &self,
         before: &AgentRecord,
@@ -145,7 +147,7 @@ impl Fleet {
         let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
         let course = Arc::make_mut(&mut agent.course);
         course.release = Some(release);
-        if group.is_some() && group != course.group {
+        if group.is_some() {
             (course.group, course.is_native) = (group, false);
         }
         // An agent that is sent back from a withdrawn rollout keeps that trial, so that the rollback can count it.
@@ -174,7 +176,10 @@ impl Fleet {
     pub fn way_back_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
         let is_unproven = |trial: &Trial| {
             let rollout = self.rollout_of(trial);
-            !trial.was_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
+            // The confirmation may arrive in one update with the next offer.
+            let runs_it = || self.release(trial.release).is_some_and(|it| agent.runs(&it.reference));
+            let is_confirmed = trial.was_confirmed || agent.reports_status() && runs_it();
+            !is_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
         match agent.trial() {
             Some(trial) if agent.course.release == Some(trial.release) && is_unproven(trial) => trial.way_back,
