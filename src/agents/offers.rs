@@ -72,26 +72,29 @@ impl OfferCache {
     }
 
     async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
-        // A release has no body of its own, so its files are rendered from those of its version.
-        let release =
-            consensus.view().fleet.release_with_hash(hash).filter(|it| it.reference.template != hash).cloned();
-        let hash_key = consensus.view().fleet.meta().hash_key;
-        let body = consensus
-            .read_body(release.as_ref().map_or(hash, |found| found.reference.template))
-            .await
-            .map_err(|error| OfferError::Read(hash, error))?
-            .ok_or(OfferError::Missing(hash))?;
-        let files = decode_files(body.into()).map_err(|error| OfferError::Damaged(hash, error))?;
-        let files = match release {
-            None => files,
-            Some(release) => variables::render(&files, &release.variables)
-                .ok()
-                .filter(|files| hash_key.config_hash(config::hash(files)) == hash)
-                .ok_or(OfferError::Rendering(hash))?,
-        };
-        let offer = encode_offer(&files, hash.0);
+        let offer = encode_offer(&read_files(hash, consensus).await?, hash.0);
         self.cached.lock().insert(hash, offer.clone());
         Ok(offer)
+    }
+}
+
+/// Reads the files with this hash, with their variables replaced.
+pub(crate) async fn read_files(hash: ConfigHash, consensus: &Consensus) -> Result<config::Files, OfferError> {
+    // A release has no body of its own, so its files are rendered from those of its version.
+    let release = consensus.view().fleet.release_with_hash(hash).filter(|it| it.reference.template != hash).cloned();
+    let hash_key = consensus.view().fleet.meta().hash_key;
+    let body = consensus
+        .read_body(release.as_ref().map_or(hash, |found| found.reference.template))
+        .await
+        .map_err(|error| OfferError::Read(hash, error))?
+        .ok_or(OfferError::Missing(hash))?;
+    let files = decode_files(body.into()).map_err(|error| OfferError::Damaged(hash, error))?;
+    match release {
+        None => Ok(files),
+        Some(release) => variables::render(&files, &release.variables)
+            .ok()
+            .filter(|files| hash_key.config_hash(config::hash(files)) == hash)
+            .ok_or(OfferError::Rendering(hash)),
     }
 }
 

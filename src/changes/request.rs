@@ -7,7 +7,9 @@ use ampora_proto::config::Files;
 use ampora_raft::fleet::limits::{DETAIL_BYTES_MAX, GROUPS_MAX};
 use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::proposal::{Change, Edit};
+use ampora_raft::records::ExpectedDrop;
 use ampora_rest::changes::ChangeQuery;
+use ampora_rest::data_gate;
 
 use crate::ChangeError;
 
@@ -76,6 +78,23 @@ impl ChangeRequest {
             safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
             ..Self::default()
         })
+    }
+
+    /// Declares the data that the change is meant to drop.
+    ///
+    /// # Errors
+    /// Fails if a percentage is above 100.
+    pub fn expecting(mut self, drop: Option<data_gate::ExpectedDrop>) -> Result<Self, ChangeError> {
+        let percent = |signal: &str, value: Option<u32>| {
+            let valid = u8::try_from(value.unwrap_or(0)).ok().filter(|percent| *percent <= 100);
+            valid.ok_or_else(|| ChangeError::invalid(format!("/expected_drop/{signal}"), "a percentage is at most 100"))
+        };
+        if let Some(data_gate::ExpectedDrop { traces, metrics, logs }) = drop {
+            let (traces, metrics, logs) =
+                (percent("traces", traces)?, percent("metrics", metrics)?, percent("logs", logs)?);
+            self.change.expected_drop = Some(ExpectedDrop { traces, metrics, logs });
+        }
+        Ok(self)
     }
 
     /// Returns `true` if planning reads groups that another change could alter, so that the change needs a basis.

@@ -8,6 +8,7 @@ pub mod components;
 pub mod destinations;
 pub mod files;
 pub mod own_metrics;
+pub mod reception;
 pub mod secrets;
 pub mod synopsis;
 mod tree;

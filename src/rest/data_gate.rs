@@ -65,13 +65,15 @@ pub struct RolloutData {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DataSide {
     pub agents: u32,
-    /// Those of `agents` that receive enough data to give evidence.
+    /// Those of `agents` whose current rates are known.
     pub active: u32,
     /// Those of `active` that lose data.
     pub losing: u32,
+    /// The median of their resident memory.
+    pub memory_bytes: Option<u64>,
     /// The sums of their current rates.
     pub signals: SignalRates,
-    /// The sums of their rates before the change, if they are known.
+    /// The sums of their rates before they got the new version, if they are known. Null for the old version.
     pub before: Option<SignalRates>,
     /// Up to three of the agents that lose data.
     #[schema(value_type = Vec<String>)]

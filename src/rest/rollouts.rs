@@ -185,7 +185,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// A limit on the agents that fail in one way.
+    /// A limit on the agents that fail in one way, or the data gate.
     Gate {
         Failed = "failed",
         Unhealthy = "unhealthy",

@@ -15,6 +15,7 @@ use ampora_raft::records::{AgentRecord, Gate, Group, ReleaseReason, ReleaseRef, 
 use ampora_time::FleetTime;
 
 use crate::coverage::Coverage;
+use crate::data_gate::{DataReading, DataSample};
 use crate::standing::{Standing, Tally};
 
 /// The censuses of all open rollouts.
@@ -52,6 +53,9 @@ pub struct Census {
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
     pub(crate) changes_at: Option<FleetTime>,
+    /// The latest reading of the data gate, which the caller adds before it plans.
+    pub data_reading: Option<DataReading>,
+    data_sample: Option<DataSample>,
     has_dedicated_token: bool,
 }
 
@@ -121,8 +125,15 @@ impl Census {
             failures: Vec::new(),
             returns: Returns::default(),
             changes_at: None,
+            data_reading: None,
+            data_sample: DataSample::of(rollout),
             has_dedicated_token,
         }
+    }
+
+    /// Returns the agents that the data gate compares; `None` if the gate has nothing to judge.
+    pub fn data_sample(&self) -> Option<&DataSample> {
+        self.data_sample.as_ref().filter(|sample| sample.has_subject())
     }
 
     /// Counts an agent. `member_of` is the rollout's group if the agent is a member.
@@ -135,6 +146,9 @@ impl Census {
             _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
         }
         let guest_token = self.guest_token(fleet, agent);
+        if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
+            sample.add(agent, trial, standing, guest_token.is_some());
+        }
         let standing = match guest_token {
             Some(token) if Standing::AGAINST.contains(&standing) => self.count_vote(token, standing),
             _ if standing == Standing::Works && member_of.is_none() => Standing::Left,

@@ -38,6 +38,7 @@ impl Reading {
             (Gate::Failed, _) => tally[Standing::Failed],
             (Gate::Unhealthy, Outlook::Now) => tally[Standing::Unhealthy],
             (Gate::Unhealthy, Outlook::IfProblemsLast) => tally.sum(&[Standing::Unhealthy, Standing::Suspect]),
+            (Gate::Data, _) => 0,
             (Gate::Disconnected, _) if !counts_lost => 0,
             (Gate::Disconnected, Outlook::Now) => tally[Standing::Lost],
             (Gate::Disconnected, Outlook::IfProblemsLast) => tally.sum(&[Standing::Lost, Standing::Missing]),
@@ -59,12 +60,12 @@ impl Reading {
 
     /// Returns a gate that has reached its limit. If only all gates together have, returns the one with the most agents.
     pub(crate) fn exceeded(self) -> Option<Gate> {
-        let alone = Gate::ALL.into_iter().find(|gate| self.counted.get(*gate) >= self.limits.get(*gate));
+        let alone = Gate::COUNTING.into_iter().find(|gate| self.counted.get(*gate) >= self.limits.get(*gate));
         alone.or_else(|| (self.counted.total() >= self.total_limit).then(|| self.prevailing()))
     }
 
     /// Returns the gate that counts the most agents.
     pub(crate) fn prevailing(self) -> Gate {
-        Gate::ALL.into_iter().rev().max_by_key(|gate| self.counted.get(*gate)).unwrap_or(Gate::Failed)
+        Gate::COUNTING.into_iter().rev().max_by_key(|gate| self.counted.get(*gate)).unwrap_or(Gate::Failed)
     }
 }

@@ -71,7 +71,7 @@ impl AgentImpact {
 /// Returns the rollout that has yet to reach an agent, and its release.
 fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a ReleaseRef)> {
     let open = fleet.open_rollout(&desired.group.as_ref()?.name)?;
-    let has_it = desired.has_failed
+    let has_it = agent.trial().is_some_and(|trial| open.has_made(trial))
         || desired.version.as_ref().is_some_and(|release| agent.offer_of(release) == agent.offer_of(&open.to));
     (open.is_under_way() && agent.can_run(&open.to) && !has_it).then_some((open.id, &open.to))
 }

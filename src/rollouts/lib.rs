@@ -3,6 +3,7 @@
 
 pub mod census;
 pub mod coverage;
+pub mod data_gate;
 mod gates;
 pub mod impact;
 pub mod phase;

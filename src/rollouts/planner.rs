@@ -17,6 +17,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use crate::census::Census;
 use crate::coverage::tighten;
+use crate::data_gate::DataGate;
 use crate::gates::{Outlook, Reading};
 use crate::phase::{soaks_until, watched_until};
 use crate::schedule::Schedule;
@@ -75,6 +76,7 @@ struct Planner<'a> {
     census: &'a Census,
     rollout: &'a Rollout,
     rules: RolloutRules,
+    data_gate: DataGate<'a>,
     now: FleetTime,
     /// The fleet time until which the current stage waits for answers.
     deadline: FleetTime,
@@ -84,11 +86,13 @@ struct Planner<'a> {
 pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let rollout = &*census.rollout;
     let deadline = rollout.offering_since.max(now.planning_since) + rules.confirm_timeout_ms;
-    let planner = Planner { census, rollout, rules, now: now.fleet_time, deadline };
+    let data_gate = DataGate::of(census, now.fleet_time);
+    let planner = Planner { census, rollout, rules, data_gate, now: now.fleet_time, deadline };
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
     let next = if rollout.is_active() {
-        let urgent = planner.stop().or_else(|| (!census.due.is_empty()).then(|| Step::MarkFailed(census.due.clone())));
+        let stop = planner.stop().or_else(|| planner.data_gate.stop());
+        let urgent = stop.or_else(|| (!census.due.is_empty()).then(|| Step::MarkFailed(census.due.clone())));
         urgent.or(hold).map_or_else(|| planner.advance(), Next::Take)
     } else {
         planner.finish_rollback(&mut progress.counts)
@@ -102,6 +106,7 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         }
         Next::Idle => (None, None),
     };
+    progress.data = planner.data_gate.to_store(step.as_ref());
     let checks = [until, census.changes_at, schedule_check, Some(deadline)];
     let Rollout { id, revision, failures_seen, .. } = *rollout;
     Decision {
@@ -141,8 +146,12 @@ impl Planner<'_> {
             let Reading { counted, limits, .. } = Reading::of(census, Some(index), self.rules, Outlook::Now);
             StageProgress { counts: stage.shown, counted, limits }
         });
-        let mut progress =
-            Progress { counts: all.shown, stages: stages.collect(), failures: census.failures.clone(), obstacle: None };
+        let mut progress = Progress {
+            counts: all.shown,
+            stages: stages.collect(),
+            failures: census.failures.clone(),
+            ..Progress::default()
+        };
         // The numbers show how far the rollout came, so they do not fall while its agents return.
         if !self.rollout.is_active() {
             progress.counts = highest(progress.counts, stored.counts);
@@ -333,7 +342,7 @@ impl Planner<'_> {
         } else if can_stop && outlook.exceeded().is_some() {
             Next::Blocked(Obstacle::GateAtRisk)
         } else {
-            Next::Take(step)
+            self.data_gate.obstacle().map_or(Next::Take(step), Next::Blocked)
         }
     }
 

@@ -142,7 +142,7 @@ pub const STAGE_NAMED_MAX: usize = 32;
 pub const ROLLOUT_MOVES_MAX: usize = 20;
 
 /// The maximum size of the census of one rollout.
-pub const PROGRESS_BYTES_MAX: usize = 7 * 1024;
+pub const PROGRESS_BYTES_MAX: usize = 9 * 1024;
 
 /// The maximum number of agents that one step of a rollout marks as failed.
 pub const FAILED_STEP: usize = 256;

@@ -37,8 +37,8 @@ pub struct Trial {
     pub way_back: Option<ReleaseId>,
     /// Fleet time of the offer.
     pub offered_at: FleetTime,
-    /// Whether the agent has confirmed the release at some time.
-    pub was_confirmed: bool,
+    /// Fleet time at which the agent first confirmed the release.
+    pub confirmed_at: Option<FleetTime>,
     /// The agent's bad health since the offer.
     pub bad_health: BadHealth,
     /// Fleet time at which a supervisor reported that its collector was too slow. That can be the fault of the previous

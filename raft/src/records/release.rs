@@ -7,7 +7,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::Synopsis;
+use super::{Gate, Synopsis};
 use crate::ids::{ConfigHash, ReleaseId};
 
 /// Values by name.
@@ -80,17 +80,22 @@ pub struct Quarantines {
 pub struct Quarantined {
     /// The release.
     pub release: ReleaseRef,
-    /// The most frequent error of the agents, at most 512 bytes.
+    /// The gate that stopped the release.
+    pub gate: Gate,
+    /// The most frequent error of the agents, or the verdict of the data gate. At most 512 bytes.
     pub message: Arc<str>,
-    /// The number of agents that failed.
+    /// The number of agents that failed, or lost data.
     pub failures: u32,
     /// Wall time of the quarantine, for display.
     pub since: WallTime,
 }
 
 impl Quarantined {
-    /// Returns a sentence with the number of failed agents and their error.
+    /// Returns a sentence with the number of failed agents and their error, or the verdict of the data gate.
     pub fn reason(&self) -> String {
+        if self.gate == Gate::Data {
+            return self.message.to_string();
+        }
         let agents = if self.failures == 1 { "agent" } else { "agents" };
         format!("{} {agents} failed: {}", self.failures, self.message)
     }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Admission, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan, Trial};
+use super::{
+    Admission, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan, Trial,
+};
 use crate::ids::{InstanceUid, ReleaseId, RolloutId};
 
 /// A rollout.
@@ -30,6 +32,8 @@ pub struct Rollout {
     pub plan: RolloutPlan,
     /// The rollout from which the plan was taken over.
     pub plan_of: Option<RolloutId>,
+    /// The data that the change is meant to drop.
+    pub expected_drop: ExpectedDrop,
     /// Whether an operator started it with `revert`.
     pub is_revert: bool,
     /// The group's admission at the start, which a rollback restores.
@@ -56,6 +60,8 @@ pub struct Rollout {
     pub failures_seen: u32,
     /// Fleet time of the start or of the last resume. The gates ignore earlier failures.
     pub counted_since: FleetTime,
+    /// Fleet time at which an operator resumed it although it loses data. The data gate ignores agents of earlier offers.
+    pub loss_accepted_at: Option<FleetTime>,
     /// Fleet time at which offers last began or continued. Agents have the confirmation timeout to answer.
     pub offering_since: FleetTime,
     /// Wall time at which the schedule allows offers again; `None` if it allows them now. A rollout with a schedule is
@@ -91,6 +97,11 @@ impl Rollout {
     /// The action when a gate reaches its limit.
     pub fn on_gate(&self) -> GateAction {
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
+    }
+
+    /// Returns `true` if the data gate quarantines the release on this verdict, instead of pausing.
+    pub fn rolls_back_on(&self, check: &DataCheck) -> bool {
+        self.on_gate() == GateAction::RollBack && check.judgment.may_roll_back
     }
 
     /// Returns `true` if the rollout has not ended.
@@ -213,6 +224,8 @@ pub struct Progress {
     pub failures: Vec<RolloutFailure>,
     /// The reason why the rollout cannot continue by itself at present.
     pub obstacle: Option<Obstacle>,
+    /// The verdict of the data gate; `None` if it has judged no agent.
+    pub data: Option<Arc<DataCheck>>,
 }
 
 /// The progress of one stage.
@@ -261,6 +274,12 @@ pub enum Obstacle {
     Outnumbered,
     /// A gate reaches its limit if the agents that are unhealthy or lost stay so.
     GateAtRisk,
+    /// The data gate has no verdict yet.
+    NoVerdict,
+    /// The data gate has found that the release may lose data.
+    DataInDoubt,
+    /// The data gate has no evidence, and the plan requires some.
+    NoData,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.

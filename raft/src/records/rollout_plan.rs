@@ -77,11 +77,16 @@ pub enum Gate {
     Unhealthy,
     /// Too many agents lost their connection after they were sent the version, and did not reconnect.
     Disconnected,
+    /// The version loses data, or it has been unclear for too long whether it does.
+    Data,
 }
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Self; 3] = [Self::Failed, Self::Unhealthy, Self::Disconnected];
+    pub const ALL: [Self; 4] = [Self::Failed, Self::Unhealthy, Self::Disconnected, Self::Data];
+
+    /// The gates that count agents against a limit.
+    pub const COUNTING: [Self; 3] = [Self::Failed, Self::Unhealthy, Self::Disconnected];
 
     /// The name in the API and in metrics.
     pub fn as_str(self) -> &'static str {
@@ -89,7 +94,7 @@ impl Gate {
     }
 }
 
-/// One number for each [`Gate`].
+/// One number for each gate in [`Gate::COUNTING`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PerGate {
     /// For [`Gate::Failed`].
@@ -101,18 +106,19 @@ pub struct PerGate {
 }
 
 impl PerGate {
-    /// The number for a gate.
+    /// The number for a gate; 0 for one that counts no agents.
     pub fn get(self, gate: Gate) -> u32 {
         match gate {
             Gate::Failed => self.failed,
             Gate::Unhealthy => self.unhealthy,
             Gate::Disconnected => self.disconnected,
+            Gate::Data => 0,
         }
     }
 
     /// Builds the numbers from a function of the gate.
     pub fn from_fn(number: impl Fn(Gate) -> u32) -> Self {
-        let [failed, unhealthy, disconnected] = Gate::ALL.map(number);
+        let [failed, unhealthy, disconnected] = Gate::COUNTING.map(number);
         Self { failed, unhealthy, disconnected }
     }
 
@@ -129,11 +135,13 @@ pub struct Gates {
     pub percent: PerGate,
     /// If a stage has fewer agents than this, a single agent that counts toward a gate stops the rollout.
     pub min_agents: u32,
+    /// Whether a stage waits for an operator if the data gate has no evidence.
+    pub requires_data: bool,
 }
 
 impl Default for Gates {
     fn default() -> Self {
-        Self { percent: PerGate { failed: 5, unhealthy: 5, disconnected: 20 }, min_agents: 3 }
+        Self { percent: PerGate { failed: 5, unhealthy: 5, disconnected: 20 }, min_agents: 3, requires_data: false }
     }
 }
 
@@ -202,7 +210,7 @@ impl StagedPlan {
         if selectors.map(encoded_bytes).sum::<usize>() > PLAN_SELECTORS_BYTES_MAX {
             return invalid("/stages", "the selectors are too long: give the agents a label");
         }
-        if let Some(gate) = Gate::ALL.into_iter().find(|gate| self.gates.percent.get(*gate) > 100) {
+        if let Some(gate) = Gate::COUNTING.into_iter().find(|gate| self.gates.percent.get(*gate) > 100) {
             return invalid(&format!("/gates/{}_percent", gate.as_str()), "a percentage is at most 100");
         }
         if self.window.as_ref().is_some_and(|window| window.time_zone.len() > PLAN_NAME_BYTES_MAX) {

@@ -225,7 +225,7 @@ fn a_recovery_is_urgent_only_after_an_offer() {
         rollout: None,
         way_back: None,
         offered_at: FleetTime::ZERO,
-        was_confirmed: true,
+        confirmed_at: Some(FleetTime::ZERO),
         bad_health: BadHealth { precedes_offer: true, ..BadHealth::default() },
         timed_out_at: None,
         failure: None,

@@ -129,8 +129,12 @@ impl Planner<'_> {
 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
 fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
-    if form.now.is_some() || form.replaces.is_some() {
-        let field = if form.now.is_some() { "now" } else { "replaces" };
+    let of_request = [
+        ("now", form.now.is_some()),
+        ("replaces", form.replaces.is_some()),
+        ("expected_drop", form.expected_drop.is_some()),
+    ];
+    if let Some((field, _)) = of_request.into_iter().find(|(_, is_set)| *is_set) {
         return Err(ChangeError::invalid(
             format!("/{field}"),
             format!("`{field}` belongs to the request, not a group"),

@@ -44,7 +44,7 @@ pub async fn plan(
         context,
         before: view,
         with_versions: view.clone(),
-        request: ChangeRequest::new(Vec::new(), query)?,
+        request: ChangeRequest::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
         result: ApplyResult::default(),
         has_hidden: false,
     };

@@ -96,6 +96,7 @@ fn to_gates(gates: RolloutGates) -> Gates {
             disconnected: gates.disconnected_percent,
         },
         min_agents: gates.min_agents,
+        requires_data: gates.require_data,
     }
 }
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::judgment::per_minute;
 use crate::{
     loss::{Cause, Loss, SUFFERING_PERCENT},
     process::{Component, Process},
+    report::Window,
     sample::Kind,
-    signal::{PerSignal, Signal},
+    signal::{Counts, PerSignal, Signal},
 };
 
 /// The time between exports, unless the operator has changed it.
@@ -96,6 +98,8 @@ pub(crate) struct Past {
     pub(crate) components: Box<[PastComponent]>,
     /// Whether the signal was being lost at the end.
     pub(super) suffered: PerSignal<bool>,
+    /// The items per minute at the end.
+    pub(super) per_minute: PerSignal<Counts>,
 }
 
 /// A receiver or an exporter in the past.
@@ -125,7 +129,8 @@ impl Past {
         let suffered = PerSignal::from_fn(|signal| {
             (0..process.intervals()).any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
         });
-        Self { components: components.collect(), suffered }
+        let per_minute = Window::current(process).map(per_minute).unwrap_or_default();
+        Self { components: components.collect(), suffered, per_minute }
     }
 
     pub(super) fn of_kind(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &PastComponent> {

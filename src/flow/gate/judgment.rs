@@ -61,6 +61,8 @@ pub struct Figures {
     pub memory_bytes: u64,
     /// The figures of each signal.
     pub signals: PerSignal<SignalFigures>,
+    /// Their items per minute before they restarted with the release; `None` unless that is known for each of them.
+    pub before: Option<PerSignal<Counts>>,
 }
 
 /// The figures of one signal.
@@ -76,7 +78,7 @@ impl Figures {
     /// Sums up `reporting`, each with a flag that is set if the gate has found a loss that the counters do not show.
     pub(super) fn of<'a>(agents: usize, reporting: impl Iterator<Item = (&'a Evidence, bool)>) -> Self {
         let mut figures = Self { agents: u32::try_from(agents).unwrap_or(u32::MAX), ..Self::default() };
-        let mut memory = Vec::new();
+        let (mut memory, mut before) = (Vec::new(), Some(PerSignal::<Counts>::default()));
         for (evidence, loses) in reporting {
             let Some(window) = Window::current(&evidence.process) else {
                 continue;
@@ -84,14 +86,25 @@ impl Figures {
             figures.reporting += 1;
             figures.losing += u32::from(loses || window.state() == State::Losing);
             memory.extend(evidence.memory_bytes);
+            let past = evidence.past.as_ref().filter(|_| evidence.restarted);
+            before = before.zip(past).map(|(mut sum, past)| {
+                Signal::ALL.into_iter().for_each(|signal| sum[signal] += past.per_minute[signal]);
+                sum
+            });
+            let current = per_minute(window);
             for signal in Signal::ALL {
                 let sum = &mut figures.signals[signal];
-                sum.per_minute += window.counts(signal).map(|items| items * MINUTE_MS / window.elapsed_ms().max(1));
+                sum.per_minute += current[signal];
                 sum.queue_percent = sum.queue_percent.max(whole(evidence.process.queue_share(signal) * 100.0));
             }
         }
+        figures.before = before.filter(|_| figures.reporting > 0);
         memory.sort_unstable();
         figures.memory_bytes = memory.get(memory.len() / 2).copied().unwrap_or(0);
         figures
     }
+}
+
+pub(super) fn per_minute(window: Window<'_>) -> PerSignal<Counts> {
+    PerSignal::from_fn(|signal| window.counts(signal).map(|items| items * MINUTE_MS / window.elapsed_ms().max(1)))
 }

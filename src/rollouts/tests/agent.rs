@@ -5,8 +5,12 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::{Basis, Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, Fence, InstanceUid};
-use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Label};
+use ampora_raft::records::{
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Label, TelemetryOffer,
+};
 use ampora_time::WallTime;
+
+use super::traffic::Collector;
 
 /// The lifetime of a pod, in seconds.
 const POD_SECONDS: u64 = 40;
@@ -94,6 +98,8 @@ pub(super) struct Agent {
     /// The time at which a pod leaves.
     pub(super) leaves_at: Option<u64>,
     pub(super) session: Option<Session>,
+    /// Set if it reports its own metrics. Every release that it is offered then has telemetry.
+    pub(super) collector: Option<Collector>,
     /// Every offer that it has received, with the time.
     pub(super) offers: Vec<(u64, Files)>,
     /// Its condition as far as its reports have reached the log.
@@ -118,6 +124,7 @@ impl Agent {
             lag: 0,
             leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
             session: None,
+            collector: None,
             offers: Vec::new(),
             known: Condition::default(),
         }
@@ -176,9 +183,10 @@ impl Agent {
         let last_error = if new.is_unhealthy { "the collector is down" } else { "" }.into();
         let health =
             Health { healthy: !new.is_unhealthy, status: "".into(), last_error, since: WallTime::ZERO, body: None };
+        let capabilities = if self.kind == Kind::WithoutStatus { 0x3 } else { 0x1003 };
         AgentUpdate {
             description: old.is_none().then(|| Arc::clone(&self.description)),
-            capabilities: old.is_none().then_some(if self.kind == Kind::WithoutStatus { 0x3 } else { 0x1003 }),
+            capabilities: old.is_none().then_some(capabilities | self.collector.as_ref().map_or(0, |_| 0x40)),
             config: has_status.then(|| ConfigReport { hash, status: new.status, error: error.into() }),
             health: has_health.then_some(health),
             ..AgentUpdate::default()
@@ -262,7 +270,9 @@ impl Agent {
         let condition = self.condition(now);
         let session = self.session.as_mut().unwrap();
         session.offered = Some(files.hash());
-        let update = AgentUpdate { sent_hash: Some(files.hash()), ..AgentUpdate::default() };
+        let offer = || Arc::new(TelemetryOffer { url: "http://node".into(), credential_tag: 0, has_logs: false });
+        let sent_telemetry = self.collector.as_ref().map(|_| Some(offer()));
+        let update = AgentUpdate { sent_hash: Some(files.hash()), sent_telemetry, ..AgentUpdate::default() };
         let before = session.reported.filter(|_| self.kind != Kind::WithoutStatus);
         session.reports.push_back((now + self.lag, update, before.unwrap_or(condition)));
     }

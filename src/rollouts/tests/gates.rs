@@ -98,8 +98,8 @@ fn the_census_groups_errors_and_keeps_its_counts_during_the_rollback() {
     assert_eq!(failures, [("unknown setting", 6)]);
 }
 
-/// Returns a world with the tokens `own`, `other` and `third`. Only the first has labels, and it enrolls eight agents.
-fn enrolled(labels: &[(&str, &str)], selector: &str) -> World {
+/// Returns a world with the tokens `own`, `other` and `third`. Only the first has labels.
+pub(super) fn with_tokens(labels: &[(&str, &str)]) -> World {
     let mut world = World::new();
     for (number, id) in (0..).zip(["own", "other", "third"]) {
         let labels = labels.iter().filter(|_| id == "own").map(|(key, value)| ((*key).into(), (*value).into()));
@@ -116,12 +116,18 @@ fn enrolled(labels: &[(&str, &str)], selector: &str) -> World {
         };
         world.commit(CreateEnrollmentToken { token }).check().unwrap();
     }
+    world
+}
+
+/// Returns [`with_tokens`] with a group, and with eight agents that `own` has enrolled.
+fn enrolled(labels: &[(&str, &str)], selector: &str) -> World {
+    let mut world = with_tokens(labels);
     enroll(&mut world, 8, "own");
     world.settle(put("prod").selector(selector).version(1));
     world
 }
 
-fn enroll(world: &mut World, count: usize, token: &str) -> std::ops::Range<usize> {
+pub(super) fn enroll(world: &mut World, count: usize, token: &str) -> std::ops::Range<usize> {
     let agents = world.create(count, Kind::Supervisor, "env=prod");
     for index in agents.clone() {
         let enroll = SessionOp::Enroll { uid: world.agents[index].uid, token: token.into(), per_token_max: None };

@@ -5,12 +5,14 @@
 
 mod agent;
 mod changes;
+mod data_gate;
 mod evidence;
 mod gates;
 mod model;
 mod operator;
 mod pace;
 mod referee;
+mod traffic;
 mod way_back;
 mod world;
 

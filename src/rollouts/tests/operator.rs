@@ -41,6 +41,10 @@ impl Put {
         Self(PutGroup { assign: assign(version), ..self.0 })
     }
 
+    pub(super) fn telemetry(self) -> Self {
+        Self(PutGroup { telemetry: Some(true), ..self.0 })
+    }
+
     /// Sets the variable `gateway`, which the odd versions use.
     pub(super) fn gateway(self, value: u8) -> Self {
         Self(PutGroup { variables: Some([("gateway".into(), value.to_string().into())].into()), ..self.0 })

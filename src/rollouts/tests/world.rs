@@ -19,6 +19,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::agent::{Agent, Files, Flaw, Kind};
 use super::referee::Referee;
+use super::traffic::{Collector, Traffic};
 use crate::census::Censuses;
 use crate::planner::{Now, plan};
 
@@ -42,6 +43,9 @@ pub(super) struct World {
     pub(super) now: u64,
     /// Whether the nodes disagree on the wall time.
     pub(super) is_wall_time_unknown: bool,
+    /// Whether new agents report their own metrics.
+    pub(super) has_collectors: bool,
+    pub(super) traffic: Traffic,
     pub(super) index: u64,
     epoch: Epoch,
     batches: u64,
@@ -65,7 +69,7 @@ impl World {
         world
     }
 
-    fn fleet_time(&self) -> FleetTime {
+    pub(super) fn fleet_time(&self) -> FleetTime {
         FleetTime::from_ms(self.now * 1_000)
     }
 
@@ -108,6 +112,7 @@ impl World {
         let [name, version, opamp_address, admin_address] = [(); 4].map(|()| Arc::clone(&text));
         let register = RegisterNode { node: NODE, name, version, opamp_address, admin_address };
         let Outcome::Registered { epoch } = self.commit(register) else { panic!("the node was rejected") };
+        self.forget_traffic();
         (self.epoch, self.batches, self.planning_since) = (epoch, 0, self.fleet_time());
         (0..self.agents.len()).filter(|index| self.agents[*index].session.take().is_some()).collect()
     }
@@ -126,7 +131,12 @@ impl World {
     /// Adds agents that are not connected yet, and returns their indices.
     pub(super) fn create(&mut self, count: usize, kind: Kind, labels: &str) -> Range<usize> {
         let indices = self.agents.len()..self.agents.len() + count;
-        let new = |index| Agent { flaws: self.flaws.clone(), ..Agent::new(index, kind, labels, self.now) };
+        let collector = self.has_collectors.then(|| Collector::new(self.wall_time_in(0)));
+        let new = |index| Agent {
+            flaws: self.flaws.clone(),
+            collector: collector.clone(),
+            ..Agent::new(index, kind, labels, self.now)
+        };
         self.agents.extend(indices.clone().map(new));
         indices
     }
@@ -207,6 +217,9 @@ impl World {
             self.now += 1;
             self.replace_pods();
             self.exchange();
+            if self.run_collectors() {
+                self.plan_at = Some(FleetTime::ZERO);
+            }
             for _ in 0..ROUNDS {
                 if self.plan_at.take_if(|at| at.as_ms() <= self.now * 1_000).is_some() {
                     self.move_rollouts();
@@ -281,13 +294,15 @@ impl World {
     /// Performs one round of the duty `rollout`.
     fn move_rollouts(&mut self) {
         if self.fleet.open_rollouts().next().is_none() {
-            return;
+            return self.exchange_readings(&mut []);
         }
         let wall_time = (!self.is_wall_time_unknown).then(|| self.wall_time_in(0));
         let now = Now { fleet_time: self.fleet_time(), wall_time, planning_since: self.planning_since };
         let mut censuses = Censuses::new(&self.fleet, now.fleet_time);
         self.fleet.agents(None).for_each(|agent| censuses.add(agent));
-        let decisions: Vec<_> = censuses.finish().map(|it| plan(&it, self.fleet.rollout_rules(), now)).collect();
+        let mut censuses: Vec<_> = censuses.finish().collect();
+        self.exchange_readings(&mut censuses);
+        let decisions: Vec<_> = censuses.iter().map(|it| plan(it, self.fleet.rollout_rules(), now)).collect();
         self.plan_at = decisions.iter().filter_map(|decision| decision.check_at).min();
         let moves: Vec<_> = decisions.into_iter().filter_map(|decision| decision.rollout_move).collect();
         if moves.is_empty() {

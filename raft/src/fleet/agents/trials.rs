@@ -117,9 +117,14 @@ impl Fleet {
         if let Some(release) = desired.version.filter(is_meant) {
             return Some((release.id, desired.basis));
         }
-        let latest = desired.group?.rollout.and_then(|id| self.rollout(id));
-        let latest = latest.filter(|latest| was_sent && is_meant(&latest.to))?;
-        Some((latest.to.id, Basis::Rollout(latest.id)))
+        if !was_sent {
+            return None;
+        }
+        // The agent may have left the group that made the offer, and that group may have been deleted.
+        let groups = [desired.group.as_ref().map(|group| &group.name), before.course.group.as_ref()];
+        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|rollout| is_meant(&rollout.to));
+        let maker = recent().find(|rollout| groups.contains(&Some(&rollout.group))).or_else(|| recent().next())?;
+        Some((maker.to.id, Basis::Rollout(maker.id)))
     }
 
     /// Records that the agent was given a release. Returns `true` if that begins a trial.
@@ -159,7 +164,7 @@ impl Fleet {
                 rollout,
                 way_back,
                 offered_at: now,
-                was_confirmed: false,
+                confirmed_at: None,
                 bad_health: BadHealth { precedes_offer: is_unhealthy, ..BadHealth::default() },
                 timed_out_at: None,
                 failure: None,
@@ -178,7 +183,7 @@ impl Fleet {
             let rollout = self.rollout_of(trial);
             // The confirmation may arrive in one update with the next offer.
             let runs_it = || self.release(trial.release).is_some_and(|it| agent.runs(&it.reference));
-            let is_confirmed = trial.was_confirmed || agent.reports_status() && runs_it();
+            let is_confirmed = trial.confirmed_at.is_some() || agent.reports_status() && runs_it();
             !is_confirmed || self.is_given_up(trial) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
         match agent.trial() {
@@ -191,13 +196,13 @@ impl Fleet {
     fn judge(&self, now: FleetTime, update: &AgentUpdate, agent: &AgentRecord, was_unhealthy: bool) -> Option<Trial> {
         let stored = agent.trial().filter(|trial| agent.course.release == Some(trial.release))?;
         let is_watched = self.watching_rollout(agent).is_some();
-        if stored.was_confirmed && stored.failure.is_none() && !is_watched {
+        if stored.confirmed_at.is_some() && stored.failure.is_none() && !is_watched {
             return None;
         }
         let release = &self.releases.get(&stored.release)?.reference;
         let (hash, mut trial) = (release.hash, stored.clone());
         let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
-        trial.was_confirmed |= is_confirmed;
+        trial.confirmed_at = trial.confirmed_at.or(is_confirmed.then_some(now));
         if is_confirmed && !is_unhealthy {
             trial.failure.take_if(|failure| failure.gate == Gate::Failed);
         }

@@ -15,6 +15,7 @@ mod steer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_flow::Signal;
 pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
@@ -86,6 +87,11 @@ impl Fleet {
             self.staged_edits.clear(cx);
         }
         let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
+        if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
+            let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
+            cx.audit("change.expected_drop", &groups(), Json::Null, Json::object(percentages));
+            self.append_audit_record(cx);
+        }
         if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
             cx.audit("change.now", &groups(), Json::Null, Json::object([("reason", Json::from(reason))]));

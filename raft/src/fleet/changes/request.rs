@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{RolloutCommand, SetLabels};
 use crate::ids::{ConfigHash, ReleaseId, RolloutId};
 use crate::proposal::{CreateVersion, Proposal};
-use crate::records::{Pace, StagedPlan, Variables};
+use crate::records::{ExpectedDrop, Pace, StagedPlan, Variables};
 use crate::selector::Selector;
 
 /// Edits that take effect together or not at all.
@@ -24,6 +24,9 @@ pub struct Change {
     pub now: Option<Arc<str>>,
     /// The open rollouts that may end together with their plans.
     pub replaces: Vec<RolloutId>,
+    /// The data that the releases of the change are meant to drop. With `None`, a rollout inherits the declaration of the
+    /// group's latest rollout, if that had the same release.
+    pub expected_drop: Option<ExpectedDrop>,
     /// The invited cluster that makes the change. It can only start rollouts, and steer those that it controls.
     pub cluster: Option<Arc<str>>,
 }

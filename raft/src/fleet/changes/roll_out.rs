@@ -9,7 +9,9 @@ use crate::fleet::limits::WAYS_BACK_MAX;
 use crate::ids::RolloutId;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Admission, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState, StagedPlan};
+use crate::records::{
+    Admission, ExpectedDrop, Gate, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState, StagedPlan,
+};
 
 /// What the edits of a change mean for the rollout of one group.
 #[derive(Debug, Default)]
@@ -213,16 +215,13 @@ impl Fleet {
         let (plan, plan_of) = self.choose_plan(it, &group, &to);
         let newest = self.rollouts(None).next().map_or(0, |newest| newest.id.0);
         let id = RolloutId(cx.index.max(newest.saturating_add(1)));
-        let mut rollout = Rollout { plan_of, ..new_rollout(cx, it, id, &group, to, plan) };
+        let latest = it.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
+        let expected_drop = it.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
+        let mut rollout = Rollout { plan_of, expected_drop, ..new_rollout(cx, it, id, &group, to, plan) };
         if let Some(open) = &it.open {
             self.check_may_end(cx, it, open)?;
             if open.is_under_way() && open.to.id == rollout.to.id {
-                rollout.continues = if open.may_have_offered() { open.continues } else { id };
-                // Neither a rename nor arriving agents end a pause.
-                if it.intent.cause == Cause::None && !it.leaves_plan_of(open) && rollout.plan != RolloutPlan::AllAtOnce
-                {
-                    (rollout.state, rollout.reason, rollout.gate) = (open.state, Arc::clone(&open.reason), open.gate);
-                }
+                take_over_from(it, open, &mut rollout);
             }
             let state = if is_confirmed_by_all(open) { RolloutState::Succeeded } else { RolloutState::Replaced };
             self.set_rollout_state(cx, (**open).clone(), state, "");
@@ -243,12 +242,32 @@ impl Fleet {
     }
 }
 
+/// Lets a new rollout continue the open one, which has the same release.
+fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
+    new.continues = if open.may_have_offered() { open.continues } else { new.id };
+    // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
+    let keeps_verdict = new.expected_drop == open.expected_drop;
+    if keeps_verdict {
+        (new.loss_accepted_at, new.progress.data) = (open.loss_accepted_at, open.progress.data.clone());
+    }
+    // Neither a rename nor arriving agents end a pause.
+    let keeps_state = it.intent.cause == Cause::None && !it.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
+    if keeps_state && (keeps_verdict || open.gate != Some(Gate::Data)) {
+        (new.state, new.reason, new.gate) = (open.state, Arc::clone(&open.reason), open.gate);
+    }
+}
+
 /// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
-/// leaves its plan, or it follows a pace that the group no longer has.
+/// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
 fn restarts(it: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
     let is_hurried = it.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan = it.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
-    group.rollout != Some(open.id) || it.change.replaces.contains(&open.id) || is_hurried || has_new_plan
+    let has_new_drop = it.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);
+    group.rollout != Some(open.id)
+        || it.change.replaces.contains(&open.id)
+        || is_hurried
+        || has_new_plan
+        || has_new_drop
 }
 
 fn standing_plan(group: &Group) -> RolloutPlan {
@@ -262,7 +281,9 @@ fn standing_plan(group: &Group) -> RolloutPlan {
 /// Returns `true` if the release has settled and all agents have confirmed it. Only late failures are still awaited.
 fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
-    open.state == RolloutState::Running && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
+    let is_unopposed =
+        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|it| !it.is_objection());
+    is_unopposed && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
 }
 
 fn new_rollout(
@@ -293,6 +314,7 @@ fn new_rollout(
         to,
         plan,
         plan_of: None,
+        expected_drop: ExpectedDrop::default(),
         is_revert: it.intent.cause == Cause::Reverted,
         admission: group.admission,
         ways_back,
@@ -306,6 +328,7 @@ fn new_rollout(
         revision: cx.index,
         failures_seen: 0,
         counted_since: cx.fleet_time,
+        loss_accepted_at: None,
         offering_since: cx.fleet_time,
         held_until,
         stages: Vec::new(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_flow::Verdict;
 use serde::{Deserialize, Serialize};
 
 use super::Change;
@@ -10,7 +11,7 @@ use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::ids::RolloutId;
 use crate::outcome::Rejection;
-use crate::records::{Rollout, RolloutPlan, RolloutState, StageState};
+use crate::records::{Gate, Rollout, RolloutPlan, RolloutState, StageState};
 
 /// An operator's action on a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +56,10 @@ impl Fleet {
             (Do::Resume, _) => {
                 audit_rollout(cx, "rollout.resume", &rollout);
                 let (counted_since, offering_since) = (cx.fleet_time, cx.fleet_time);
-                let resumed = Rollout { gate: None, counted_since, offering_since, ..rollout };
+                let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
+                let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
+                let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
+                let resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => self.roll_back_for_operator(cx, "rollout.rollback", &rollout),

@@ -73,7 +73,7 @@ pub enum Step {
     Settle,
     /// Records the failure of agents whose bad health has lasted too long, at most [`FAILED_STEP`].
     MarkFailed(Vec<InstanceUid>),
-    /// Pauses the rollout or quarantines its release, as its plan says.
+    /// Pauses the rollout or quarantines its release, as its plan says. The data gate acts on the verdict in the census.
     Stop {
         /// The gate that has reached its limit.
         gate: Gate,
@@ -139,7 +139,7 @@ impl Fleet {
         match *step {
             Step::End => return self.end_rollout(cx, rollout),
             _ if !rollout.is_active() => return,
-            Step::Stop { gate, agents } if rollout.gate.is_none() => {
+            Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
                 return self.stop_at_gate(cx, rollout, gate, agents);
             }
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
@@ -187,13 +187,12 @@ impl Fleet {
     }
 
     fn stop_at_gate(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, gate: Gate, failures: u32) {
-        let most_frequent = rollout.progress.failures.first().filter(|_| gate != Gate::Disconnected);
-        let message = most_frequent.map_or("the agent disconnected and did not return", |failure| &failure.message);
+        let message = explain_stop(&rollout.progress, gate);
         let message = message[..message.floor_char_boundary(DETAIL_BYTES_MAX)].into();
-        let quarantine = Quarantined { release: rollout.to.clone(), message, failures, since: cx.wall_time };
+        let quarantine = Quarantined { release: rollout.to.clone(), gate, message, failures, since: cx.wall_time };
         let reason = quarantine.reason();
         rollout.gate = Some(gate);
-        if rollout.on_gate() == GateAction::Pause {
+        if !rolls_back(&rollout, gate) {
             self.record_rollout_event(cx, "rollout.gate_paused", &rollout, ("reason", Json::Text(reason.clone())));
             return self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
         }
@@ -206,6 +205,30 @@ impl Fleet {
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
         self.add_quarantine(cx, &group.name, quarantine);
         self.put_group_record(cx, group);
+    }
+}
+
+/// Returns `true` if a gate may stop the rollout. A pause by the data gate can still turn into a rollback.
+fn may_stop(rollout: &Rollout, gate: Gate) -> bool {
+    let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.is_objection());
+    has_evidence && rollout.gate.is_none_or(|earlier| earlier == Gate::Data && rolls_back(rollout, gate))
+}
+
+fn rolls_back(rollout: &Rollout, gate: Gate) -> bool {
+    match &rollout.progress.data {
+        Some(check) if gate == Gate::Data => rollout.rolls_back_on(check),
+        Some(_) | None => rollout.on_gate() == GateAction::RollBack,
+    }
+}
+
+fn explain_stop(progress: &Progress, gate: Gate) -> String {
+    match (gate, &progress.data, progress.failures.first()) {
+        (Gate::Data, Some(check), _) if check.doubted_since.is_some() => {
+            format!("The data gate could not clear the version in time. {}", check.judgment.text)
+        }
+        (Gate::Data, Some(check), _) => check.judgment.text.clone(),
+        (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => most_frequent.message.to_string(),
+        _ => "the agent disconnected and did not return".to_owned(),
     }
 }
 

@@ -147,7 +147,8 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
     // A change leaves one record for each edit that changes something, even if a later edit undoes that.
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
-        if change.now.is_some() || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
+        if change.now.is_some() || change.expected_drop.is_some()
+            || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
     let count = if may_leave_more { records.len().min(expected) } else { records.len() };
     assert_eq!(count, expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());

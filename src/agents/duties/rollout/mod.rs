@@ -3,6 +3,7 @@
 //! The duty is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.
 
+mod data_readings;
 pub mod quarantine_log;
 mod transitions;
 pub mod webhook;
@@ -13,9 +14,12 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::ROLLOUT_MOVES_MAX;
 use ampora_raft::proposal::{MoveRollouts, RolloutMove};
 use ampora_rollouts::census::{Census, Censuses};
+use ampora_rollouts::data_gate::DataSample;
 use ampora_rollouts::planner::{Now, plan};
 use ampora_time::FleetTime;
+use tokio::sync::watch;
 
+use self::data_readings::Readings;
 use self::quarantine_log::QuarantineTracker;
 use self::transitions::Transitions;
 use crate::duties::leases::LeaseGuard;
@@ -43,6 +47,21 @@ struct Duty {
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
+    let (samples, samples_seen) = watch::channel(Vec::new());
+    let (readings, readings_seen) = watch::channel(Readings::new());
+    tokio::join!(
+        run_rounds(lease, samples, readings_seen),
+        data_readings::keep_current(&server, samples_seen, readings)
+    );
+}
+
+/// Plans whenever the fleet changes, a deadline passes, or the data gate has a new reading.
+async fn run_rounds(
+    lease: LeaseGuard,
+    samples: watch::Sender<Vec<DataSample>>,
+    mut readings: watch::Receiver<Readings>,
+) {
+    let server = lease.server().clone();
     let mut duty = Duty { lease, started_at: server.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
     let mut quarantine_log = QuarantineTracker::default();
     let mut transitions = Transitions::new(&server.consensus.view().fleet);
@@ -51,7 +70,12 @@ pub async fn perform(lease: LeaseGuard) {
         transitions.update_metrics(&view.fleet);
         quarantine_log.log_new(&view.fleet, server.clock.wall_time());
         let (now, began_at) = (server.consensus.fleet_time(), server.clock.boot_time());
-        let censuses = take_census(&view.fleet, now).await;
+        let mut censuses = take_census(&view.fleet, now).await;
+        samples.send_replace(censuses.iter().filter_map(Census::data_sample).cloned().collect());
+        readings.mark_unchanged();
+        for census in &mut censuses {
+            census.data_reading = readings.borrow().get(&census.rollout.id).cloned();
+        }
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
         let census_time = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
         let check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
@@ -60,6 +84,7 @@ pub async fn perform(lease: LeaseGuard) {
         let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(server.consensus.fleet_time())));
         tokio::select! {
             () = server.changes.next_rollout() => {}
+            Ok(()) = readings.changed() => {}
             () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
         }
     }

@@ -1,7 +1,7 @@
 //! Finds and logs new quarantines, on the node that runs the rollout duty.
 //!
-//! A version is quarantined when it has failed on too many agents of a group. It is then no longer offered to that
-//! group.
+//! A version is quarantined when it has failed on too many agents of a group, or loses their data. It is then no longer
+//! offered to that group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -41,7 +41,7 @@ impl Transitions {
             if from != to.as_str() {
                 counter!(names::ROLLOUT_TRANSITIONS, "from" => from.to_owned(), "to" => to.to_string()).increment(1);
             }
-            if let (None, Some(gate)) = (previous_gate, record.gate) {
+            if let Some(gate) = record.gate.filter(|gate| Some(*gate) != previous_gate) {
                 counter!(names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).increment(1);
             }
         }

@@ -1,4 +1,4 @@
-//! Sends a notification to `rollout.webhook_url` when a version is quarantined because it failed on too many agents.
+//! Sends a notification to `rollout.webhook_url` when a version is quarantined.
 //! Runs on the node that holds the rollout lease.
 //!
 //! Pending notifications are not replicated. If the lease holder changes, a notification may be repeated, or its
@@ -51,6 +51,7 @@ fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
         "group": group,
         "configuration": configuration,
         "version": version,
+        "gate": quarantine.gate.as_str(),
         "failures": quarantine.failures,
         "reason": &*redact::text(&quarantine.reason()),
         // Chat services render this field, so it contains nothing that an agent wrote.

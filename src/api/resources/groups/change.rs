@@ -34,9 +34,9 @@ pub(super) async fn put(
     let mut body: PutGroup = write.json()?;
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
     let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
-    let on_missing = OnMissing::of(body.allow_missing);
+    let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
-    let mut request = ChangeRequest::new(vec![Edit::PutGroup(put)], &query)?;
+    let mut request = ChangeRequest::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
 }

@@ -19,6 +19,7 @@ use ampora_raft::proposal::{Assign, CreateVersion, Edit, PutGroup};
 use ampora_raft::records::{Gate, GateAction, Gates, StagedPlan};
 use ampora_rest::between_regions::ExportedRollout;
 use ampora_rest::changes::ChangeQuery;
+use ampora_rest::data_gate::ExpectedDrop;
 use ampora_rest::groups::Assignment;
 use ampora_view::redact;
 use axum::extract::State;
@@ -62,7 +63,8 @@ pub(crate) async fn import(
     let configuration = validate_name(&name, "").map_err(|_| {
         Problem::at(Code::ValidationFailed, "/configuration/name", format!("the name {name} is too long"))
     })?;
-    let mut import = Import { invited, query, start, configuration, hash, new_version: None };
+    let mut import =
+        Import { invited, query, start, expected_drop: rollout.expected_drop, configuration, hash, new_version: None };
     let Some(encoded) = files else {
         return start_response(&api, run_change(&api, &write, &import, import.query.is_dry_run()).await?).await;
     };
@@ -83,6 +85,7 @@ struct Import {
     query: ChangeQuery,
     /// The edit that starts the rollout. It still names the version as the calling cluster does.
     start: PutGroup,
+    expected_drop: Option<ExpectedDrop>,
     /// The name of the configuration in this cluster.
     configuration: Arc<str>,
     /// The SHA-256 of the files, in hexadecimal.
@@ -132,7 +135,12 @@ impl Plannable for Import {
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ()), Problem> {
         let fleet = &view.fleet;
         check_group(fleet, &self.invited, &self.start).await?;
-        let mut request = ChangeRequest::new(Vec::new(), &self.query)?;
+        let standing_plan = fleet.group(&self.start.name).and_then(|group| group.plan.as_ref());
+        if self.expected_drop.is_some() && standing_plan.is_some_and(|plan| plan.gates.requires_data) {
+            let detail = "the group's plan has `require_data`, so only a local operator can declare a drop";
+            return Err(Problem::at(Code::RegionForbidden, "/expected_drop", detail));
+        }
+        let mut request = ChangeRequest::new(Vec::new(), &self.query)?.expecting(self.expected_drop)?;
         request.change.cluster = Some(Arc::clone(&self.invited.name));
         request.safeguards.on_missing = OnMissing::Refuse;
         let number = if let Some((version, files)) = &self.new_version {
@@ -172,7 +180,7 @@ fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Res
     }
     let (gates, defaults) = (plan.gates, Gates::default());
     if gates.min_agents < defaults.min_agents
-        || Gate::ALL.iter().any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
+        || Gate::COUNTING.iter().any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
     {
         return Err(Problem::at(
             Code::RegionForbidden,

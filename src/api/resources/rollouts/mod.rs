@@ -1,5 +1,6 @@
 //! `/rollouts`: starts, lists and controls rollouts, which move a group of agents to another configuration version.
 
+mod data_gate;
 mod import;
 mod response;
 mod routes;

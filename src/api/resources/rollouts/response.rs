@@ -16,6 +16,7 @@ use ampora_rollouts::schedule::Schedule;
 use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
+use super::data_gate::{data_body, expected_drop_body};
 use super::stages;
 use crate::http::backend::Now;
 
@@ -30,8 +31,8 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let plan = record.staged_plan();
     rest::Rollout {
         applied_index: None,
-        data: None,
-        expected_drop: None,
+        data: record.progress.data.as_deref().map(data_body),
+        expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {
             agents: counts.agents,
             confirmed: counts.confirmed,
@@ -110,12 +111,12 @@ fn failure_body(failure: &RolloutFailure) -> rest::RolloutFailure {
     }
 }
 
-fn gates_body(Gates { percent, min_agents }: Gates) -> RolloutGates {
+fn gates_body(Gates { percent, min_agents, requires_data }: Gates) -> RolloutGates {
     RolloutGates {
         disconnected_percent: percent.disconnected,
         failed_percent: percent.failed,
         min_agents,
-        require_data: false,
+        require_data: requires_data,
         unhealthy_percent: percent.unhealthy,
     }
 }
@@ -172,5 +173,8 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
             "the agents that work do not outnumber those that failed, are unhealthy, stale or lost"
         }
         Obstacle::GateAtRisk => "a gate reaches its limit unless unhealthy or lost agents recover",
+        Obstacle::NoVerdict => "the data gate waits for the own metrics of the agents",
+        Obstacle::DataInDoubt => "the data gate has found that data may be lost",
+        Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to advance",
     }
 }

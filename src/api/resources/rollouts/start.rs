@@ -29,7 +29,7 @@ pub(super) async fn start(
     let form: NewRollout = write.json()?;
     let query = query.with_max_affected(form.max_affected).with_plan_overrides(form.now.clone(), form.replaces.clone());
     let start = plan::to_edit(&form, api.backend.now().wall_time)?;
-    let mut request = ChangeRequest::new(vec![Edit::PutGroup(start)], &query)?;
+    let mut request = ChangeRequest::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, form, query, &write).await;
     }

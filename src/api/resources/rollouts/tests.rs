@@ -1,5 +1,6 @@
 //! Tests of the rollout endpoints.
 
+mod data_gate;
 mod progress;
 mod start;
 

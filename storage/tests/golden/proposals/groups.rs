@@ -90,6 +90,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         edits: Vec::new(),
         now: Some("outage".into()),
         replaces: vec![ROLLOUT],
+        expected_drop: Some(ExpectedDrop { traces: 1, metrics: 2, logs: 100 }),
         cluster: Some("us".into()),
     };
     let rules = RolloutRules { quarantine_failures: 1_000, confirm_timeout_ms: u64::MAX };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
 use ampora_raft::ids::{ReleaseId, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::records::*;
@@ -50,7 +51,7 @@ pub(crate) fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
         stages: scopes
             .map(|scope| Stage { name: Some("canary".into()), scope, soak_seconds: 600, is_manual: true })
             .into(),
-        gates: Gates { percent: PER_GATE, min_agents: 3 },
+        gates: Gates { percent: PER_GATE, min_agents: 3, requires_data: true },
         on_gate,
         start_at: Some(WallTime::from_ms(70_000)),
         window: Some(ChangeWindow {
@@ -66,7 +67,24 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
     let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
-    Progress { counts, stages, failures: vec![failure], obstacle }
+    Progress { counts, stages, failures: vec![failure], obstacle, data: obstacle.map(|it| data_check(it as usize)) }
+}
+
+/// Returns a check with the verdict and the cause that have this index.
+fn data_check(n: usize) -> Arc<DataCheck> {
+    use {Cause::*, Verdict::*};
+    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NoTelemetry][n];
+    let cause = [Failing, Stuck, Refusing, Backlog, Filtered, Missing, Silent][n];
+    let loss =
+        Loss { signal: Signal::ALL[n % 3], cause, component: Some("otlp".into()), destination: Some("a:1".into()) };
+    let per_minute = Counts { accepted: 1, refused: 2, filtered: 3, sent: 4, failed: 5 };
+    let signals = PerSignal { logs: SignalFigures { per_minute, queue_percent: 6 }, ..PerSignal::default() };
+    let before = Some(PerSignal { traces: per_minute, ..PerSignal::default() });
+    let new = Figures { agents: 9, reporting: 8, losing: 7, memory_bytes: 300, signals, before };
+    let judgment =
+        Judgment { verdict, may_roll_back: true, text: "no".into(), loss: Some(loss), new, old: Figures::default() };
+    let (at, at_fleet, doubted_since) = (WallTime::from_ms(1), FleetTime::from_ms(2), Some(FleetTime::from_ms(3)));
+    Arc::new(DataCheck { judgment, examples: vec![uid(1)], at, at_fleet, doubted_since })
 }
 
 pub(super) fn course() -> Arc<Course> {
@@ -75,7 +93,7 @@ pub(super) fn course() -> Arc<Course> {
         rollout: Some(ROLLOUT),
         way_back: Some(ReleaseId([3; 16])),
         offered_at: FleetTime::from_ms(4),
-        was_confirmed: true,
+        confirmed_at: Some(FleetTime::from_ms(5)),
         bad_health: BadHealth {
             expects_restart: true,
             precedes_offer: false,
@@ -113,7 +131,15 @@ fn stages() -> Vec<OpenedStage> {
 
 /// Returns a rollout in every state. Together they have every plan, gate and obstacle.
 fn rollouts() -> impl Iterator<Item = Rollout> {
-    let obstacles = [Obstacle::NoAgent, Obstacle::NoWorkingAgent, Obstacle::Outnumbered, Obstacle::GateAtRisk];
+    let obstacles = [
+        Obstacle::NoAgent,
+        Obstacle::NoWorkingAgent,
+        Obstacle::Outnumbered,
+        Obstacle::GateAtRisk,
+        Obstacle::NoVerdict,
+        Obstacle::DataInDoubt,
+        Obstacle::NoData,
+    ];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
     STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
         id: ROLLOUT,
@@ -124,6 +150,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         to: release(2),
         plan: plans[n.min(2)].clone(),
         plan_of: Some(RolloutId(298)),
+        expected_drop: ExpectedDrop { traces: 1, metrics: 2, logs: 100 },
         is_revert: n == 2,
         admission: ADMISSIONS[n % 3],
         ways_back: vec![ReleaseId([3; 16])],
@@ -137,6 +164,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         revision: 8,
         failures_seen: 9,
         counted_since: FleetTime::from_ms(10),
+        loss_accepted_at: Some(FleetTime::from_ms(14)),
         offering_since: FleetTime::from_ms(11),
         held_until: Some(WallTime::from_ms(12)),
         stages: if n == 0 { stages() } else { Vec::new() },
@@ -146,8 +174,13 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let quarantined =
-        Quarantined { release: release(3), message: "no".into(), failures: 3, since: WallTime::from_ms(5) };
+    let quarantined = Quarantined {
+        release: release(3),
+        gate: Gate::Failed,
+        message: "no".into(),
+        failures: 3,
+        since: WallTime::from_ms(5),
+    };
     let mut rows = vec![
         Row::Release(Arc::new(Release { reference: release(3), variables: variables() })),
         Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),

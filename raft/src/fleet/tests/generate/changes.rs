@@ -6,7 +6,7 @@ use crate::proposal::{
     Arrival, Change, DeleteConfiguration, MoveRollouts, PutRolloutRules, Rendered, RolloutCommand, RolloutMove,
     StageEdits, Start, Step,
 };
-use crate::records::{Gate, GateAction, Progress, RolloutRules, StagedPlan, Variables};
+use crate::records::{ExpectedDrop, Gate, GateAction, Progress, RolloutRules, StagedPlan, Variables};
 
 fn name() -> impl Strategy<Value = Arc<str>> {
     prop_oneof![4 => Just(Arc::from("a")), 2 => Just(Arc::from("b")), 1 => text()]
@@ -82,10 +82,13 @@ pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
     let edits = || prop_oneof![2 => vec(edit(), 1), 1 => vec(edit(), 0..4)];
     let staged = option::weighted(0.1, (0..2_u128, 0..3_u16));
     let replaces = vec(number().prop_map(RolloutId), 0..2);
+    let drop = option::weighted(0.1, any::<u8>().prop_map(|logs| ExpectedDrop { logs, ..ExpectedDrop::default() }));
     let (now, cluster) = (option::weighted(0.1, text()), option::weighted(0.02, text()));
     prop_oneof![
-        12 => (option::weighted(0.1, number()), staged, edits(), now, replaces, cluster).prop_map(
-            |(basis, staged, edits, now, replaces, cluster)| Change { basis, staged, edits, now, replaces, cluster }.into()
+        12 => (option::weighted(0.1, number()), staged, edits(), now, replaces, drop, cluster).prop_map(
+            |(basis, staged, edits, now, replaces, expected_drop, cluster)| {
+                Change { basis, staged, edits, now, replaces, expected_drop, cluster }.into()
+            }
         ),
         1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),
         1 => text().prop_map(|name| DeleteConfiguration { name }.into()),

@@ -46,6 +46,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'group.lift': ({ target }) => `lifted the quarantine in ${target}`,
   'group.revert': ({ target, after }) => `reverted ${target}${runs(after) ? ` to ${runs(after)}` : ''}`,
   'change.now': ({ target }) => `skipped the plan of ${target} in an emergency`,
+  'change.expected_drop': ({ target }) => `declared that ${target} drops data on purpose`,
   'version.create': ({ target }) => `saved ${target}`,
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,
   'dispatch.create': ({ after }) => dispatched(after),

@@ -1,0 +1,138 @@
+//! Chooses the agents whose data the gate compares, and turns their evidence into a verdict.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use std::sync::Arc;
+
+use ampora_flow::{Canary, Change, Evidence, Judgment, PerSignal, Verdict, verdict};
+use ampora_raft::fleet::limits::FAILURE_EXAMPLES_MAX;
+use ampora_raft::fleet::placement;
+use ampora_raft::ids::{InstanceUid, ReleaseId};
+use ampora_raft::records::{AgentRecord, DataCheck, Rollout, Trial};
+use ampora_time::{FleetTime, WallTime};
+
+use super::{DataReading, doubted_since};
+use crate::standing::Standing;
+
+/// The number of agents on each release that the gate looks at.
+const SAMPLE_MAX: usize = 50;
+
+/// An offer is recorded up to this long after it was sent, and the collector may have restarted by then.
+const RECORDING_DELAY_MS: u64 = 5_000;
+
+/// The agents of one rollout that the data gate compares. Each side keeps those with the lowest ranks, so that the sample
+/// is the same in every census and on every node.
+#[derive(Clone, Debug)]
+pub struct DataSample {
+    /// The rollout.
+    pub rollout: Arc<Rollout>,
+    new: BTreeMap<u64, Offered>,
+    old: BTreeMap<u64, InstanceUid>,
+    /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
+    has_working_agent: bool,
+}
+
+/// An agent on the new release.
+#[derive(Clone, Copy, Debug)]
+struct Offered {
+    uid: InstanceUid,
+    /// A fleet time that is not later than the offer.
+    at: FleetTime,
+    confirmed_at: Option<FleetTime>,
+    way_back: Option<ReleaseId>,
+}
+
+impl DataSample {
+    /// Returns an empty sample; `None` if the data gate has no part in the rollout.
+    pub(crate) fn of(rollout: &Arc<Rollout>) -> Option<Self> {
+        let has_telemetry = rollout.to.telemetry || rollout.from.as_ref().is_some_and(|from| from.telemetry);
+        (rollout.is_active() && (has_telemetry || rollout.gates().requires_data)).then(|| Self {
+            rollout: Arc::clone(rollout),
+            new: BTreeMap::new(),
+            old: BTreeMap::new(),
+            has_working_agent: false,
+        })
+    }
+
+    /// Considers a member of the group. `trial` is its trial if the rollout made it.
+    pub(crate) fn add(&mut self, agent: &AgentRecord, trial: Option<&Trial>, standing: Standing, is_guest: bool) {
+        let rollout = &self.rollout;
+        self.has_working_agent |= trial.is_some() && standing == Standing::Works;
+        if is_guest || !rollout.to.telemetry || !agent.sent_telemetry() {
+            return;
+        }
+        // Stages take agents by the high bits of their placement, and the sample should span all stages.
+        let rank = placement(agent.uid, rollout.to.hash).reverse_bits();
+        match (trial, standing) {
+            (None, Standing::Unsent) => keep_lowest(&mut self.old, rank, agent.uid),
+            (Some(trial), Standing::Works | Standing::Pending | Standing::Suspect | Standing::Excused)
+                if trial.failure.is_none() && rollout.loss_accepted_at.is_none_or(|at| trial.offered_at >= at) =>
+            {
+                let earliest = Some(rollout.offering_since).filter(|since| *since <= trial.offered_at);
+                let at = (trial.offered_at - RECORDING_DELAY_MS).max(earliest.unwrap_or(FleetTime::ZERO));
+                let Trial { confirmed_at, way_back, .. } = *trial;
+                keep_lowest(&mut self.new, rank, Offered { uid: agent.uid, at, confirmed_at, way_back });
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns `true` if the rollout has reached an agent, so that there is something to say about its data.
+    pub(crate) fn has_subject(&self) -> bool {
+        !self.new.is_empty() || self.has_working_agent
+    }
+
+    /// Returns the agents whose evidence is needed, each with the fleet time that separates its past from its present.
+    pub fn agents(&self) -> Vec<(InstanceUid, FleetTime)> {
+        let old = self.old.values().map(|uid| (*uid, self.rollout.offering_since));
+        self.new.values().map(|agent| (agent.uid, agent.at)).chain(old).collect()
+    }
+
+    /// Returns the releases that the agents on the new release ran before.
+    pub fn earlier_releases(&self) -> BTreeSet<ReleaseId> {
+        self.new.values().filter_map(|agent| agent.way_back).collect()
+    }
+
+    /// Judges the release by the evidence that was collected at `now`. `touches` names the signals whose receivers differ
+    /// from those of the earlier releases. The gate waits for an agent whose evidence is missing.
+    pub fn judge(
+        &self,
+        mut evidence: BTreeMap<InstanceUid, Evidence>,
+        touches: PerSignal<bool>,
+        (now, wall_time): (FleetTime, WallTime),
+    ) -> DataReading {
+        let rollout = &self.rollout;
+        let mut take =
+            |uid| evidence.remove(uid).unwrap_or_else(|| Evidence::none(wall_time, WallTime::ZERO, wall_time));
+        let confirmed_ms_ago = |agent: &Offered| agent.confirmed_at.map(|at| now.ms_since(at));
+        let new =
+            self.new.values().map(|it| Canary { evidence: take(&it.uid), confirmed_ms_ago: confirmed_ms_ago(it) });
+        let new: Vec<_> = new.collect();
+        let old: Vec<_> = self.old.values().map(take).collect();
+        let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
+        let change = Change { expected_drop: rollout.expected_drop, touches, telemetry_off };
+        let mut judgment = verdict(&new, &old, &change);
+        if new.is_empty() && !telemetry_off {
+            let text = "No agent on the new version is asked for its own metrics, or only guests are.".to_owned();
+            judgment = Judgment { verdict: Verdict::NoTelemetry, text, ..judgment };
+        }
+        let loses = |canary| verdict(slice::from_ref(canary), &old, &change).new.losing > 0;
+        let losing = self.new.values().zip(&new).filter(|(_, canary)| judgment.new.losing > 0 && loses(canary));
+        let examples = losing.map(|(agent, _)| agent.uid).take(FAILURE_EXAMPLES_MAX).collect();
+        let confirmed_at = self.new.values().filter_map(|agent| agent.confirmed_at).max();
+        let doubted_since = doubted_since(rollout, judgment.verdict, confirmed_at, now);
+        let check = DataCheck { judgment, examples, at: wall_time, at_fleet: now, doubted_since };
+        // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
+        let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some();
+        DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
+    }
+}
+
+fn keep_lowest<T>(agents: &mut BTreeMap<u64, T>, rank: u64, agent: T) {
+    if agents.len() < SAMPLE_MAX || agents.last_key_value().is_some_and(|(highest, _)| rank < *highest) {
+        agents.insert(rank, agent);
+    }
+    if agents.len() > SAMPLE_MAX {
+        agents.pop_last();
+    }
+}
