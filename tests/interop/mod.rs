@@ -16,6 +16,7 @@ mod clients;
 mod collector_files;
 mod configurations;
 mod contact;
+mod data_gate;
 mod dispatches;
 mod documented;
 mod enrollment;

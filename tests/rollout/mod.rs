@@ -1,6 +1,7 @@
 //! Tests of rollouts with the real program, hundreds of simulated agents, and configurations that fail.
 
 mod changes;
+mod data_gate;
 mod fleet;
 mod reports;
 mod stages;

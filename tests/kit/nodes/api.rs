@@ -30,7 +30,7 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
 }
 
 /// Returns a client with connections of its own. It trusts no authority, because loading them takes long.
-pub(crate) fn http_client() -> reqwest::Client {
+pub fn http_client() -> reqwest::Client {
     let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]);
     builder.timeout(TIMEOUT).pool_idle_timeout(POOL_IDLE).build().unwrap()
 }

@@ -8,14 +8,16 @@ mod kubernetes;
 mod net;
 mod node;
 mod operations;
+mod own_metrics;
 pub mod proxy;
 pub mod requests;
 
 pub use agent::Agent;
-pub use api::{Api, Response, fetch, sample, send, sum_of_samples};
+pub use api::{Api, Response, fetch, http_client, sample, send, sum_of_samples};
 pub use calls::{client, is_transient, refusal};
 pub use cluster::Cluster;
 pub use kubernetes::Kubernetes;
 pub use net::Net;
 pub use node::{Node, Program, StartingNode};
 pub use operations::{is_healthy, label, runs, runs_desired};
+pub use own_metrics::Counter;

@@ -1,0 +1,129 @@
+//! Tests the data gate from the export of an agent's metrics to the rollback.
+
+use std::time::Duration;
+
+use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
+use ampora_rest::data_gate::DataVerdict;
+use ampora_rest::flow::{Signal, Telemetry};
+use ampora_rest::groups::PutGroup;
+use ampora_rest::rollout_plans::{NewRollout, NewStage};
+use ampora_rest::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
+use ampora_test_kit::requests::{assigning_at_once, put_group, stage, version};
+use ampora_test_kit::{Agent, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
+use ampora_time::WallTime;
+
+use crate::AMPORA;
+
+/// The log records that a collector receives between two exports.
+const RECORDS: u64 = 100;
+
+/// An agent whose collector restarts with every offer.
+struct Collector {
+    agent: Agent,
+    applied_offers: usize,
+    started: WallTime,
+    sent: u64,
+    failed: u64,
+}
+
+/// A node with two canaries and two other agents.
+struct Site {
+    collectors: [Collector; 4],
+    node: Node,
+    clock: Stopwatch,
+    is_backend_down: bool,
+}
+
+impl Collector {
+    /// Applies a new offer, or else passes some log records on and exports its counters.
+    fn work(&mut self, clock: Stopwatch, is_backend_down: bool) {
+        self.agent.listen();
+        let now = WallTime::from_ms(1_800_000_000_000) + u64::try_from(clock.elapsed().as_millis()).unwrap();
+        if self.applied_offers < self.agent.offers.len() {
+            (self.applied_offers, self.started, self.sent, self.failed) = (self.agent.offers.len(), now, 0, 0);
+            self.agent.apply();
+        } else if let Some(offer) = self.agent.offers.last() {
+            let mut files = offer.config.iter().flat_map(|files| files.config_map.values());
+            let fails = is_backend_down || files.any(|file| file.body.starts_with(b"wrong"));
+            *(if fails { &mut self.failed } else { &mut self.sent }) += RECORDS;
+            let counters = [
+                ("receiver_accepted_log_records", ["receiver", "otlp"], self.sent + self.failed),
+                ("exporter_sent_log_records", ["exporter", "otlp_http"], self.sent),
+                ("exporter_send_failed_log_records", ["exporter", "otlp_http"], self.failed),
+            ];
+            self.agent.export((self.started, now), &counters);
+        }
+    }
+}
+
+impl Site {
+    fn start() -> Self {
+        let node = AMPORA.start(&[]);
+        let collectors = ["canary", "canary", "other", "other"].map(|label| {
+            let mut agent = Agent::new(label);
+            agent.capabilities |= REPORTS_OWN_METRICS;
+            agent.connect(node.opamp_addr);
+            agent.hello();
+            Collector { agent, applied_offers: 0, started: WallTime::ZERO, sent: 0, failed: 0 }
+        });
+        node.create_version("edge", "good: 1\n");
+        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
+        let id = node.call(&put_group("all", &group)).rollout.unwrap();
+        let mut site = Self { collectors, node, clock: Stopwatch::now(), is_backend_down: false };
+        site.work_until(&id, "all agents deliver", |it| it.counts.confirmed == 4 && has_verdict(it, &DataVerdict::Ok));
+        site
+    }
+
+    fn roll_out(&self, yaml: &str) -> String {
+        self.node.create_version("edge", yaml);
+        let plan = NewRollout {
+            stages: Some(vec![
+                NewStage { selector: Some("conf=canary".to_owned()), ..NewStage::default() },
+                stage(100),
+            ]),
+            ..NewRollout::new("all".to_owned(), version("edge", None))
+        };
+        self.node.call(&START_ROLLOUT.call().body(&plan)).id
+    }
+
+    fn work_until(&mut self, id: &str, what: &str, holds: impl Fn(&Rollout) -> bool) -> Rollout {
+        within(TIMEOUT).every(Duration::from_millis(100)).until(what, || {
+            self.collectors.iter_mut().for_each(|collector| collector.work(self.clock, self.is_backend_down));
+            Some(self.node.rollout(id)).filter(&holds)
+        })
+    }
+}
+
+fn has_verdict(rollout: &Rollout, verdict: &DataVerdict) -> bool {
+    rollout.data.as_ref().is_some_and(|data| data.verdict == *verdict)
+}
+
+#[test]
+fn a_version_that_loses_data_is_rolled_back() {
+    let mut site = Site::start();
+    let id = site.roll_out("wrong: key\n");
+    let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
+    let data = rollout.data.unwrap();
+    assert_eq!((rollout.gate, data.verdict, data.signal), (Some(Gate::Data), DataVerdict::Losing, Some(Signal::Logs)));
+    assert!(data.text.contains("exporter `otlp_http` fails to send logs"), "{}", data.text);
+    assert_eq!((data.new.losing, data.new.examples.len(), data.old.active, data.old.losing), (2, 2, 2, 0));
+    assert!(data.new.before.unwrap().logs.sent > 0.0 && data.new.signals.logs.failed > 0.0);
+    assert_eq!(rollout.reason.as_ref(), Some(&data.text));
+    assert_eq!(site.node.group("all").quarantined.unwrap().reason, data.text);
+    assert_eq!(site.collectors.each_ref().map(|collector| collector.applied_offers), [3, 3, 1, 1]);
+    let fired = sum_of_samples(&site.node.metrics(), "ampora_rollout_gate_fired_total", &["\"data\""]);
+    assert!(fired >= 1.0, "{fired}");
+}
+
+#[test]
+fn a_backend_that_is_down_for_all_holds_the_stage_back_and_is_not_blamed_on_the_version() {
+    let mut site = Site::start();
+    site.is_backend_down = true;
+    let id = site.roll_out("good: 2\n");
+    let is_held = |it: &Rollout| it.reason.as_ref().is_some_and(|reason| reason.contains("data may be lost"));
+    let rollout = site.work_until(&id, "the stage waits", |it| has_verdict(it, &DataVerdict::Backend) && is_held(it));
+    assert_eq!((rollout.gate, rollout.stage), (None, Some(0)));
+    site.is_backend_down = false;
+    let rollout = site.work_until(&id, "the next stage", |rollout| rollout.stage == Some(1));
+    assert_eq!(rollout.gate, None);
+}
