@@ -53,7 +53,12 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
     for note in &loaded.warnings {
         tracing::warn!("configuration: {note}");
     }
-    fit_connection_limit(&mut loaded.config.opamp.max_connections);
+    let opamp = &mut loaded.config.opamp;
+    fit_connection_limit(&mut opamp.max_connections);
+    // Telemetry gets only the files that agents leave.
+    if let Some(possible) = process::raise_open_file_limit(opamp.max_connections + opamp.max_telemetry_connections) {
+        opamp.max_telemetry_connections = u32::try_from(possible).unwrap_or(0).saturating_sub(opamp.max_connections);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Runtime)?;
     let outcome = runtime.block_on(async {
         tokio::select! {

@@ -7,6 +7,7 @@ mod cluster;
 mod events;
 mod fleet;
 mod flood;
+mod flow;
 mod heartbeats;
 mod idle;
 mod nodes;
@@ -46,6 +47,8 @@ enum Benchmark {
     Fleet(fleet::FleetSizes),
     /// How many events are delivered per second of processor time, and how soon on another node?
     Events(events::EventLoad),
+    /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
+    Flow(flow::Flow),
     /// Measures clusters of different sizes under the same load.
     Nodes(nodes::ClusterSizes),
     /// Upgrades three nodes one by one under load. Fails if operators or agents notice.
@@ -67,6 +70,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Storm(storm) => storm.run().await?,
         Benchmark::Fleet(fleet) => fleet.run().await?,
         Benchmark::Events(events) => events.run().await?,
+        Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
         Benchmark::Upgrade(upgrade) => upgrade.run().await?,
         Benchmark::Replace(replace) => replace.run().await?,

@@ -279,6 +279,21 @@ tests:
               summary: "2 agents report that they are unhealthy."
               action: ampora agents list -o wide; ampora agents show AGENT shows the reason
 
+  - name: AmporaDataLost
+    interval: 1m
+    input_series:
+      - {series: 'ampora_flow_items_total{job="ampora",instance="a",group="edge",signal="logs",outcome="accepted"}', values: '0+1000x120'}
+      - {series: 'ampora_flow_items_total{job="ampora",instance="a",group="edge",signal="logs",outcome="failed"}', values: '0+10x60 1100+500x59'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaDataLost, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaDataLost
+        exp_alerts:
+          - exp_labels: {job: ampora, group: edge, signal: logs, severity: warning}
+            exp_annotations:
+              summary: The collectors of edge refuse or fail to deliver over 5 % of their logs.
+              action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
+
   - name: AmporaVersionQuarantined
     interval: 1m
     input_series:

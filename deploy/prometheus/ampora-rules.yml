@@ -41,6 +41,16 @@ groups:
           summary: "{{ $value }} agents do not run the configuration of their group."
           action: ampora groups list names the groups; ampora agents show AGENT shows the reason
 
+      - alert: AmporaDataLost
+        expr: >-
+          sum by (job, namespace, group, signal) (rate(ampora_flow_items_total{job="ampora",outcome=~"failed|refused"}[5m]))
+          > 0.05 * sum by (job, namespace, group, signal) (rate(ampora_flow_items_total{job="ampora",outcome=~"accepted|refused"}[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The collectors of {{ $labels.group }} refuse or fail to deliver over 5 % of their {{ $labels.signal }}."
+          action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
+
       - alert: AmporaVersionQuarantined
         expr: max by (job, namespace) (ampora_config_quarantined{job="ampora"}) > 0
         labels: {severity: warning}

@@ -10,7 +10,8 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::net::limits::Consumer;
 use ampora_opamp::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, ExportKind, MalformedExport, MessageReply,
+    Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
@@ -32,7 +33,7 @@ use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
 use super::telemetry::credential;
 use super::wake::{SocketWakeup, Wakeup};
-use super::{identity, last_seen, transitions};
+use super::{identity, last_seen, telemetry, transitions};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
@@ -101,6 +102,14 @@ impl AgentHandler for AgentEndpoint {
         if let Some(agent) = agent {
             last_seen::extend_deadline(&self.server, &agent, wait);
         }
+    }
+
+    fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid> {
+        telemetry::credential::verify(&self.server.consensus.view().fleet, enrollment::bearer_token(headers)?)
+    }
+
+    fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+        telemetry::take(&self.server, sender, kind, body)
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {

@@ -97,7 +97,7 @@ fn token_id(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
     secrets::equal(&token.hash, &hash).then(|| token.id.clone())
 }
 
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let value = values.next()?.to_str().ok()?;
     if values.next().is_some() {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::agent::Agent;
 use super::server::AgentServer;
 use super::source::MessageSource;
+use super::telemetry::note_offer;
 use super::telemetry::offer::Destination;
 
 /// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
@@ -124,6 +125,9 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let sent_hash = receipt.offer.or(change.and_then(|change| change.kept_hash)).map(ConfigHash);
     if sent_hash.is_none() && sent_telemetry.is_none() {
         return;
+    }
+    if sent_hash.is_some() {
+        note_offer(server, agent.uid, matches!(sent_telemetry, Some(Some(_))));
     }
     let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
     server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);

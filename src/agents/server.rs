@@ -34,6 +34,7 @@ use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
 use super::sockets::SocketsByToken;
 use super::takeovers::Takeovers;
+use super::telemetry::Telemetry;
 
 /// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]
@@ -133,6 +134,8 @@ pub struct AgentServer {
     pub arrivals: Mutex<BTreeSet<InstanceUid>>,
     /// Events waiting to be written to history.
     pub history: HistoryQueue,
+    /// The own metrics and logs of agents.
+    pub telemetry: Telemetry,
 }
 
 impl std::fmt::Debug for AgentServer {
@@ -175,6 +178,7 @@ impl AgentServer {
             sockets: Default::default(),
             attempts: Default::default(),
             deferred_full_states: Default::default(),
+            telemetry: Default::default(),
             arrivals: Default::default(),
         })
     }

@@ -4,12 +4,14 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ampora_proto::config::Files;
 use ampora_view::redact;
 
 use crate::address::host_and_port;
 use crate::check::{self, SourceFile};
+use crate::own_metrics::{self, Obstacle};
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis, yaml};
 
@@ -67,6 +69,42 @@ pub fn of(files: &Files) -> Destinations {
     found
 }
 
+/// The ways by which data and its own metrics leave one collector.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outlets {
+    /// The first address of each exporter, by its ID and the name of the signal.
+    exporters: BTreeMap<String, BTreeMap<&'static str, Arc<str>>>,
+    /// The setting that keeps the collector's own metrics from reaching Ampora.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Outlets {
+    /// Returns the `HOST:PORT` to which an exporter sends a signal, if its settings name one. It has no credentials.
+    #[must_use]
+    pub fn destination(&self, exporter: &str, signal: &str) -> Option<&Arc<str>> {
+        self.exporters.get(exporter)?.get(signal)
+    }
+}
+
+/// Returns the outlets of a collector's files. Takes time in proportion to their size.
+#[must_use]
+pub fn outlets(files: &Files) -> Outlets {
+    let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
+    let sources: Vec<_> = readable.map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
+    let Some(root) = check::merged(&sources) else { return Outlets::default() };
+    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle: own_metrics::obstacle(&root).map(|(_, it)| it) };
+    let exporters = components(&root, "exporters");
+    for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
+        let kind = id.split('/').next().unwrap_or_default();
+        let settings = exporters.get(&id).filter(|_| !LOCAL_EXPORTERS.contains(&kind));
+        let first = settings.and_then(|settings| addresses(kind, settings, signal).into_iter().flatten().next());
+        if let Some(address) = first.filter(|address| address.len() <= TEXT_BYTES_MAX) {
+            outlets.exporters.entry(id).or_default().insert(signal, redact::text(&address).into());
+        }
+    }
+    outlets
+}
+
 impl Destinations {
     fn add_resource(&mut self, root: &YamlNode) {
         let Some(config) = root.at(&["spec", "config"]) else { return };
@@ -79,10 +117,7 @@ impl Destinations {
     }
 
     fn add_collector(&mut self, root: &YamlNode) {
-        let [exporters, connectors] = ["exporters", "connectors"].map(|section| {
-            let entries = root.get(section).map_or(&[][..], YamlNode::entries).iter();
-            entries.filter_map(|(id, settings)| Some((component_id(id)?, settings))).collect::<BTreeMap<_, _>>()
-        });
+        let [exporters, connectors] = ["exporters", "connectors"].map(|section| components(root, section));
         for (id, signal) in self.used_exporters(root) {
             let kind = id.split('/').next().unwrap_or_default();
             if LOCAL_EXPORTERS.contains(&kind) || connectors.contains_key(&id) {
@@ -114,6 +149,12 @@ impl Destinations {
         }
         used
     }
+}
+
+/// Returns the settings of the components in a section, by their IDs.
+fn components<'a>(root: &'a YamlNode, section: &str) -> BTreeMap<String, &'a YamlNode> {
+    let entries = root.get(section).map_or(&[][..], YamlNode::entries).iter();
+    entries.filter_map(|(id, settings)| Some((component_id(id)?, settings))).collect()
 }
 
 /// Returns the ID of a component. Collectors ignore whitespace around its parts.

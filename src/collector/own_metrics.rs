@@ -37,21 +37,43 @@ pub fn conflict(files: &[SourceFile<'_>]) -> Option<String> {
 
 /// Like [`conflict`], for merged files. Also returns the place of the setting.
 pub(crate) fn find_conflict(root: &YamlNode) -> Option<(SourceRange, String)> {
+    let (location, obstacle) = obstacle(root)?;
+    let text = match obstacle {
+        Obstacle::LevelNone => "with `level: none`, Ampora gets no metrics of the collector: remove it".to_owned(),
+        Obstacle::EmptyKey => "an empty `metrics:` removes the reader that Ampora offers: remove the key".to_owned(),
+        Obstacle::OwnReaders => {
+            format!("these `readers` replace the one that Ampora offers: to have both, add `- {}`", ampora_reader())
+        }
+    };
+    Some((location, text))
+}
+
+/// A setting that defeats the offer of own metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The level of the metrics is `none`.
+    LevelNone,
+    /// The key `metrics` has no value.
+    EmptyKey,
+    /// There are `readers`, and none of them is for Ampora.
+    OwnReaders,
+}
+
+/// Returns the obstacle in merged files, with its place.
+pub(crate) fn obstacle(root: &YamlNode) -> Option<(SourceRange, Obstacle)> {
     let metrics = root.at(&PATH)?;
     let is_for_ampora = |reader: &YamlNode| {
         reader.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(YamlNode::text) == Some(URL)
     };
     let level = metrics.get("level").filter(|level| level.text().is_some_and(|it| it.eq_ignore_ascii_case("none")));
-    let (setting, text) = if let Some(level) = level {
-        (level, "with `level: none`, Ampora gets no metrics of the collector: remove it".to_owned())
+    if let Some(level) = level {
+        Some((level.location, Obstacle::LevelNone))
     } else if metrics.is_null() {
-        (metrics, "an empty `metrics:` removes the reader that Ampora offers: remove the key".to_owned())
+        Some((metrics.location, Obstacle::EmptyKey))
     } else {
         let readers = metrics.get("readers").filter(|readers| !readers.items().iter().any(is_for_ampora))?;
-        let reader = ampora_reader();
-        (readers, format!("these `readers` replace the one that Ampora offers: to have both, add `- {reader}`"))
-    };
-    Some((setting.location, text))
+        Some((readers.location, Obstacle::OwnReaders))
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Applying log entries never waits for this work. See `docs/adr/2026-12-24-live-view.md`.
 
 pub mod events;
+pub mod flow;
 pub mod index;
 pub mod query;
 pub mod row;

@@ -23,7 +23,7 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
         agent_type: Arc::clone(&description.agent_type),
         agent_version: Arc::clone(&description.agent_version),
         state: agent.state,
-        flow: ampora_rest::flow::FlowState::Off,
+        flow: agent.flow.state(),
         health: agent.redacted.health.as_ref().map(|health| RowHealth {
             healthy: health.healthy,
             status: Arc::clone(&health.status),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ampora_agents::homes;
 use ampora_agents::server::AgentServer;
+use ampora_agents::telemetry;
 use ampora_api::http::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
     ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
@@ -22,6 +23,7 @@ use ampora_cluster::token::DecodedJoinToken;
 use ampora_cluster::{JoinError, JoiningNode, Peering, PendingMove};
 use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
+use ampora_live::flow::{Answer, Board, Question};
 use ampora_proto::wire;
 use ampora_raft::consensus::{Consensus, RowStore};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
@@ -273,6 +275,14 @@ impl Backend for NodeBackend {
             join_all(queries).await.into_iter().flatten().collect()
         }
         .boxed()
+    }
+
+    fn flow(&self) -> Arc<Board> {
+        self.server.get().map(|server| server.telemetry.board()).unwrap_or_default()
+    }
+
+    fn ask_owner(&self, owner: NodeId, question: Question) -> BoxFuture<'_, Option<Answer>> {
+        async move { telemetry::ask(self.server.get()?, owner, question).await }.boxed()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {

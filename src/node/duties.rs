@@ -14,7 +14,7 @@ use ampora_agents::duties::retention::{audit, fleet};
 use ampora_agents::duties::rollout;
 use ampora_agents::server::AgentServer;
 use ampora_agents::wall_time;
-use ampora_agents::{batches, delivery, enrollment, homes, liveness, reconcile, silence, sweep, timers};
+use ampora_agents::{batches, delivery, enrollment, homes, liveness, reconcile, silence, sweep, telemetry, timers};
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_history::postgres::PostgresHandle;
@@ -46,6 +46,8 @@ pub(super) fn start(
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
     // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
     final_tasks.spawn_on(opamp_runtime, batches::drive(server.clone(), final_tasks.stopping()));
+    // The drain waits for this task, which saves the series of the data flow when it stops.
+    final_tasks.spawn(telemetry::drive(server.clone(), config.node.data_dir.clone(), final_tasks.stopping()));
     server.changes.check_all();
     let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());

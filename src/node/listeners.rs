@@ -18,6 +18,9 @@ use super::run::RunError;
 /// delayed by a second, until it retries its SYN.
 const BACKLOG: u32 = 4096;
 
+/// The setting that holds the address of the OpAMP listener.
+const OPAMP_KEY: &str = "opamp.listen";
+
 /// The certificates of the listeners that use TLS.
 #[derive(Clone, Debug)]
 pub(super) struct ListenerCertificates {
@@ -70,8 +73,9 @@ pub(super) fn certificate_file(tls: &TlsSection) -> Option<PathBuf> {
 /// The OpAMP listener, which is bound but not yet served, and the addresses of all listeners.
 #[derive(Debug)]
 pub(super) struct BoundListeners {
-    /// The OpAMP listener.
-    pub(super) opamp: TcpListener,
+    /// The socket of the OpAMP listener. It refuses connections until it is passed to [`listen_for_agents`], because a
+    /// collector that waits for the answer to its last export fails its next configuration.
+    pub(super) opamp: TcpSocket,
     /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
     /// The bound address of the admin listener.
@@ -95,7 +99,7 @@ impl BoundListeners {
     /// # Errors
     /// Fails if an address is in use or not local.
     pub(super) fn open(config: &Config) -> Result<(Self, OperatorListeners), RunError> {
-        let (opamp, opamp_address) = listen("opamp.listen", config.opamp.listen)?;
+        let (opamp, opamp_address) = bind(OPAMP_KEY, config.opamp.listen)?;
         let (admin, admin_address) = listen("admin.listen", config.admin.listen)?;
         let bind_metrics = |address| listen("metrics.listen", address);
         let metrics = config.metrics.listen.map(bind_metrics).transpose()?;
@@ -105,16 +109,29 @@ impl BoundListeners {
     }
 }
 
-/// Binds a listener, and returns it with its actual address. `key` names the setting in errors.
+/// Lets the socket of [`BoundListeners`] accept connections.
+///
+/// # Errors
+/// Fails if another process has begun to listen at `address` in the meantime.
+pub(super) fn listen_for_agents(socket: TcpSocket, address: SocketAddr) -> Result<TcpListener, RunError> {
+    socket.listen(BACKLOG).map_err(|source| RunError::Listen { key: OPAMP_KEY, address, source })
+}
+
+/// Opens a listener, and returns it with its actual address. `key` names the setting in errors.
 fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), RunError> {
-    let open = || -> io::Result<(TcpListener, SocketAddr)> {
+    let (socket, bound) = bind(key, address)?;
+    let listener = socket.listen(BACKLOG).map_err(|source| RunError::Listen { key, address, source })?;
+    Ok((listener, bound))
+}
+
+fn bind(key: &'static str, address: SocketAddr) -> Result<(TcpSocket, SocketAddr), RunError> {
+    let open = || -> io::Result<(TcpSocket, SocketAddr)> {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         // Allow a restart while old connections are in TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
-        let listener = socket.listen(BACKLOG)?;
-        let bound = listener.local_addr()?;
-        Ok((listener, bound))
+        let bound = socket.local_addr()?;
+        Ok((socket, bound))
     };
     open().map_err(|source| RunError::Listen { key, address, source })
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use ampora_agents::server::AgentServer;
+use ampora_agents::telemetry;
 use ampora_agents::{forward, probe};
 use ampora_api::http::backend::ClusterUsage;
 use ampora_cluster::Peering;
@@ -270,6 +271,10 @@ impl PeerHandler for PeerService {
 
     fn probe(&self, uid: InstanceUid, within_ms: u64) -> ProbeResult {
         self.server.get().map_or(ProbeResult::Silent, |server| probe::answer(server, uid, within_ms))
+    }
+
+    fn telemetry(&self, from: NodeId, message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        async move { telemetry::serve(self.server.get()?, from, message).await }.boxed()
     }
 
     fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {

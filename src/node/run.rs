@@ -36,7 +36,7 @@ use super::backend::{NodeBackend, NodeParts};
 use super::catch_up::{self, LagStatus};
 use super::drain::ShutdownReason;
 use super::history::{self, HistoryParts};
-use super::listeners::{BoundListeners, ListenerCertificates, OperatorListeners, certificate_file};
+use super::listeners::{BoundListeners, ListenerCertificates, OperatorListeners, certificate_file, listen_for_agents};
 use super::peer_service::PeerService;
 use super::runtime::DedicatedRuntime;
 use super::startup::{self, RunningLog};
@@ -232,6 +232,7 @@ fn expose_agents(
     backend: &NodeBackend,
 ) {
     drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
+    drop(server.telemetry.peers.set(peering.peers.clone()));
     let reader = Arc::new(history.reader(server, peering.peers.clone()));
     peer_service.set_meter(UsageMeter::new(config, server, &reader));
     peer_service.set_server(server.clone(), reader.clone());
@@ -398,6 +399,7 @@ fn serve(
     (server, history): (&Arc<AgentServer>, &HistoryParts),
     metrics: Metrics,
 ) -> Result<NodeTasks, RunError> {
+    let listener = listen_for_agents(listeners.opamp, listeners.opamp_address)?;
     let opamp_runtime = DedicatedRuntime::for_agents()?;
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background, opamp_runtime.handle());
@@ -411,7 +413,7 @@ fn serve(
     let acceptor = certificates.opamp_acceptor(config);
     {
         let _spawn_on_opamp_runtime = opamp_runtime.handle().enter();
-        ampora_opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
+        ampora_opamp::serve(listener, acceptor, agents, config, &opamp);
     }
     Ok(NodeTasks {
         opamp,

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
+use ampora_raft::ids::InstanceUid;
 use ampora_time::BootTime;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -119,6 +120,19 @@ pub struct MessageReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryAfter(pub u64);
 
+/// The kind of telemetry that a collector exports about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportKind {
+    /// Its own metrics.
+    Metrics,
+    /// Its own log.
+    Logs,
+}
+
+/// The body of an export is not a request of OTLP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MalformedExport;
+
 /// The handler to which the transports pass agents' messages.
 pub trait AgentHandler: Send + Sync + 'static {
     /// The state of one WebSocket.
@@ -149,6 +163,15 @@ pub trait AgentHandler: Send + Sync + 'static {
 
     /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
     fn poll_deferred(&self, uid: &str, wait: Duration);
+
+    /// Returns the agent whose credential for telemetry a request carries, or `None` if it has no valid one.
+    fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid>;
+
+    /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be decoded.
+    fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport>;
 }
 
 /// The handler of one WebSocket.

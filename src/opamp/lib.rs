@@ -1,4 +1,4 @@
-//! The OpAMP listener with its WebSocket and plain HTTP transports.
+//! The OpAMP listener with its WebSocket and plain HTTP transports. It also receives collectors' own telemetry.
 //!
 //! This module only transports messages. An implementation of [`AgentHandler`] interprets them.
 
@@ -12,6 +12,7 @@ mod limits;
 mod listener;
 mod malformed;
 mod memory;
+mod otlp;
 mod poll;
 mod reply;
 mod route;
@@ -21,7 +22,8 @@ mod wakeup_filter;
 mod websocket;
 
 pub use exchange::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, ExportKind, MalformedExport, MessageReply,
+    Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

@@ -53,6 +53,8 @@ pub(super) struct OpampLimits {
     pub(super) body_timeout: Duration,
     /// `opamp.max_connections`.
     pub(super) connections_max: usize,
+    /// `opamp.max_telemetry_connections`.
+    pub(super) telemetry_connections_max: usize,
     /// `opamp.accept_rate_per_second`.
     pub(super) accept_rate: u32,
     /// `node.drain_seconds`.
@@ -70,6 +72,7 @@ impl OpampLimits {
             request_timeout: opamp.request_timeout,
             body_timeout: opamp.body_timeout,
             connections_max: usize::try_from(opamp.max_connections).unwrap_or(usize::MAX),
+            telemetry_connections_max: usize::try_from(opamp.max_telemetry_connections).unwrap_or(usize::MAX),
             accept_rate: opamp.accept_rate_per_second,
             drain: config.node.drain,
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
-use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, Place, SharedLimit, count_cut};
+use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, Consumer, CutReason, Place, SharedLimit, count_cut};
 use ampora_base::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
 use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
@@ -28,10 +28,14 @@ use super::limits::{
     PENDING_BUSY, PENDING_MAX, SHARE_PERCENT,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
+use super::otlp::ExportBudget;
 use super::{memory, route, server_url};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";
+
+/// One agent's share of `opamp.max_telemetry_connections`.
+const TELEMETRY_SHARE_PERCENT: usize = 1;
 
 /// The state shared by all connections of the OpAMP listener.
 #[derive(Debug)]
@@ -39,11 +43,14 @@ pub(super) struct OpampListener<A> {
     pub(super) handler: A,
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
+    pub(super) export_budget: ExportBudget,
     /// The polls in progress on HTTP/2 connections.
     pub(super) multiplexed_polls: SharedLimit,
     pub(super) tasks: Tasks,
     /// The admitted connections whose consumer is known, because they have sent a request.
     connections: SharedLimit,
+    /// The connections that stay open for exports of telemetry.
+    telemetry_connections: SharedLimit,
     acceptor: ConnectionAcceptor,
     public_url: Option<Arc<str>>,
     admission: Mutex<Admission>,
@@ -61,6 +68,8 @@ impl<A: AgentHandler> OpampListener<A> {
             budget: MemoryBudget::new(limits.message_bytes_max),
             multiplexed_polls: SharedLimit::new(MULTIPLEXED_POLLS_MAX, SHARE_PERCENT),
             connections: SharedLimit::new(limits.connections_max, SHARE_PERCENT),
+            telemetry_connections: SharedLimit::new(limits.telemetry_connections_max, TELEMETRY_SHARE_PERCENT),
+            export_budget: ExportBudget::default(),
             limits,
             tasks: tasks.clone(),
             acceptor,
@@ -160,6 +169,8 @@ struct HttpState<A: AgentHandler> {
     /// The slot among the pending connections, held until the first request.
     slot: Option<ConnectionSlot>,
     admission: AdmissionState<A>,
+    /// The place among the connections for telemetry.
+    export_place: Option<Place>,
     limiter: MalformedLimiter,
 }
 
@@ -199,8 +210,8 @@ impl<A: AgentHandler> HttpConnection<A> {
         }
     }
 
-    /// Gives back the permit that was taken before the handshake. Call this when a request fails to authenticate; it
-    /// has no effect after the connection's first request.
+    /// Gives back the permit that was taken before the handshake. Call this when a request fails to authenticate or
+    /// is an export; it has no effect after the connection's first request.
     pub(super) fn refund(&self) {
         let permit = {
             let mut state = self.state.lock();
@@ -211,6 +222,21 @@ impl<A: AgentHandler> HttpConnection<A> {
         };
         drop(permit);
         self.shared.admission.lock().refund_handshake(self.source_address);
+    }
+
+    /// Records an authenticated export, and returns whether the connection may stay open after it.
+    pub(super) fn admit_exports(&self, consumer: &Consumer) -> bool {
+        let mut state = self.state.lock();
+        state.slot = None;
+        // A proxy may send the polls of other agents over the same connection.
+        if matches!(state.admission, AdmissionState::Admitted(_)) {
+            return true;
+        }
+        state.admission = AdmissionState::Undecided;
+        if state.export_place.is_none() {
+            state.export_place = self.shared.telemetry_connections.take(consumer.clone());
+        }
+        state.export_place.is_some()
     }
 
     /// Returns the client address of a request with these headers.
@@ -361,7 +387,12 @@ async fn handshake<A: AgentHandler>(
     let connection = Arc::new(HttpConnection {
         source_address: accepted.client,
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
-        state: Mutex::new(HttpState { slot: Some(slot), admission, limiter: MalformedLimiter::default() }),
+        state: Mutex::new(HttpState {
+            slot: Some(slot),
+            admission,
+            export_place: None,
+            limiter: MalformedLimiter::default(),
+        }),
         shared,
     });
     match restarted_deadline {

@@ -1,4 +1,5 @@
-//! Routes a request to the polling or the WebSocket transport, or rejects it (C-002 to C-009).
+//! Routes a request to the polling or the WebSocket transport or to the receiver of telemetry, or rejects it
+//! (C-002 to C-009).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use hyper::body::Incoming;
 use super::admission::Overloaded;
 use super::exchange::{AgentHandler, ClientInfo};
 use super::listener::HttpConnection;
-use super::{handshake, poll, reply, socket};
+use super::{handshake, otlp, poll, reply, socket};
 
 /// A header that only browsers send.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
@@ -45,6 +46,10 @@ pub(super) async fn respond<A: AgentHandler>(
     // capacity.
     let path = request.uri().path();
     if path != connection.shared.limits.path {
+        if let Some(kind) = otlp::kind_at(path) {
+            // Boxed, so that the futures of polls stay small.
+            return Box::pin(otlp::respond(connection, kind, request)).await;
+        }
         // Log only requests that probably come from agents, because load balancers' health checks also use other paths.
         if is_protobuf(headers) || handshake::is_upgrade(headers) {
             log_refusal_with(client, "its path is not opamp.path", &excerpt(path, PATH_BYTES_MAX));
@@ -139,7 +144,7 @@ pub fn is_from_browser(headers: &HeaderMap) -> bool {
 }
 
 /// Whether the content type is protobuf, ignoring parameters and case (C-005).
-fn is_protobuf(headers: &HeaderMap) -> bool {
+pub(super) fn is_protobuf(headers: &HeaderMap) -> bool {
     let value = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let media_type = value.and_then(|value| value.split(';').next());
     media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(reply::PROTOBUF))

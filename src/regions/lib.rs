@@ -5,6 +5,7 @@
 
 pub mod cursor;
 pub mod error;
+pub mod flow;
 pub mod frames;
 mod link;
 pub mod pages;

@@ -221,7 +221,8 @@ pub struct ExporterFlow {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct FlowQuery {
-    /// The agents to sum, as in `GET /agents`. The series of a filter other than `group=NAME` covers at most an hour.
+    /// The agents to sum, as in `GET /agents`. With a filter other than `group=NAME`, rates are always current, and the
+    /// series is the sum of at most 10 000 agents over at most an hour; it is empty for more agents.
     #[param(format = "ampora-selector", max_length = 4096, example = "group=edge")]
     pub filter: Option<String>,
     /// Lists only the destinations and edges of this signal.
@@ -299,7 +300,7 @@ pub struct GroupFlow {
 /// The data of one signal that is sent to a host outside the fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DestinationFlow {
-    /// `HOST:PORT`, or the id of an exporter that names no host.
+    /// `HOST:PORT`, or `(other)` for the destinations beyond the first 256.
     pub name: Arc<str>,
     pub signal: Signal,
     pub sent: f64,
@@ -311,7 +312,8 @@ pub struct DestinationFlow {
     /// The time since which the first of them has been losing data.
     pub losing_since: Option<String>,
     pub fullest_queue: Option<FullestQueue>,
-    /// The course of `sent`, with one value for each of `series.points`. Null is a gap.
+    /// The course of `sent`, with one value for each of `series.points`. Null is a gap. It is empty with a
+    /// filter other than `group=NAME`.
     pub trend: Vec<Option<f64>>,
     /// With `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -403,11 +405,8 @@ pub struct LogLine {
     pub seq: u64,
     /// The time by the collector's clock.
     pub at: String,
-    /// `debug`, `info`, `warn`, `error` or `fatal`.
+    /// `debug`, `info`, `warn` or `error`.
     pub level: Arc<str>,
-    /// The id of the component that wrote the line.
-    pub component: Option<Arc<str>>,
+    /// The message, followed by the error that it reports.
     pub message: Arc<str>,
-    /// The error that the line reports.
-    pub error: Option<Arc<str>>,
 }

@@ -54,6 +54,8 @@ pub enum EnvelopeKind {
     BackupEnd = 8,
     /// The export cursors and the hidden events of a history spool.
     SpoolMarks = 9,
+    /// A page of the series of the data flow.
+    FlowSeries = 10,
     /// A request to another node. Never stored.
     PeerCall = 32,
     /// A response of another node. Never stored.

@@ -6,6 +6,7 @@ mod addresses;
 mod dispatches;
 mod duplicates;
 pub(crate) mod events;
+mod flow;
 mod joining;
 mod membership;
 mod partition;

@@ -10,6 +10,8 @@ pub enum ReservedKey {
     State,
     /// Whether the agent runs its desired version, or why it does not.
     Config,
+    /// Whether the agent's data arrives.
+    Flow,
     /// The name of the agent's group.
     Group,
     /// The desired version, as `NAME@VERSION`.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ampora_cluster::peer::Reading;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
+use ampora_live::flow::{Answer, Board, Question};
 pub use ampora_raft::consensus::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
@@ -47,6 +48,16 @@ pub trait Backend: Send + Sync + 'static {
     /// Asks each owner for the last-seen times of the agents listed under it. Agents whose owner times out are omitted.
     fn last_seen(&self, _owners: BTreeMap<NodeId, Vec<InstanceUid>>) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         Box::pin(std::future::ready(BTreeMap::new()))
+    }
+
+    /// Returns the flow of data through the whole cluster, in constant time.
+    fn flow(&self) -> Arc<Board> {
+        Arc::default()
+    }
+
+    /// Asks the owner of agents about their telemetry. Returns `None` if it does not answer within seconds.
+    fn ask_owner(&self, _owner: NodeId, _question: Question) -> BoxFuture<'_, Option<Answer>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Waits until the view includes every change that any node acknowledged before this call.

@@ -49,13 +49,14 @@ impl Api {
         let min_applied_index = self.backend.view().applied_index;
         let mut index = Arc::clone(&self.shared_index.index).lock_owned().await;
         let context = self.state_context();
-        if index.is_current(min_applied_index, context) {
+        let standings = self.backend.flow().standings.clone();
+        if index.is_current(min_applied_index, context, &standings) {
             return Ok(Arc::clone(&index));
         }
         let view = self.backend.view();
         // The blocking thread owns the lock guard, so the updated index is stored even if the request is cancelled.
         blocking(move || {
-            *index = Arc::new(index.advance(&view.fleet, view.applied_index, context));
+            *index = Arc::new(index.advance(&view.fleet, view.applied_index, context, &standings));
             Arc::clone(&index)
         })
         .await

@@ -46,6 +46,8 @@ pub(crate) enum AcrossRegions {
     Counts,
     /// Summarizes the fleet. The summaries from all requested regions are added up.
     Summary,
+    /// Shows the flow of data. The rates from all requested regions are added up.
+    Flow,
     /// Streams events. The events from all requested regions are interleaved.
     Events,
     /// Reads one agent, either from a named region or from whichever region has it.

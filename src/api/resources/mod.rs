@@ -11,6 +11,7 @@ pub(crate) mod configurations;
 pub(crate) mod dispatches;
 pub(crate) mod enrollment_tokens;
 pub(crate) mod events;
+pub(crate) mod flow;
 pub(crate) mod gauges;
 pub(crate) mod groups;
 pub(crate) mod onboarding;

@@ -82,6 +82,8 @@ async fn each_route_requires_the_expected_role() {
             Role::Viewer
         } else if route.endpoint.path == "/api/v1/enrollment-tokens" && route.endpoint.method == Method::POST {
             Role::Operator
+        } else if route.endpoint.path == "/api/v1/agents/{uid}/logs" {
+            Role::Operator
         } else if is_admin_path || changes_cluster {
             Role::Admin
         } else if route.endpoint.method == Method::GET || route.endpoint.path == "/api/v1/configurations/check" {

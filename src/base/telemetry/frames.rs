@@ -59,7 +59,10 @@ struct Handles {
 }
 
 /// Returns one counter for each variant of `T`. Its `label` holds the name of the variant.
-fn counters<T: VariantArray + Copy + Into<&'static str>>(name: &'static str, label: &'static str) -> Vec<Counter> {
+pub(super) fn counters<T: VariantArray + Copy + Into<&'static str>>(
+    name: &'static str,
+    label: &'static str,
+) -> Vec<Counter> {
     T::VARIANTS.iter().map(|variant| metrics::counter!(name, label => (*variant).into())).collect()
 }
 

@@ -7,7 +7,7 @@ use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 
-use super::{dispatches, frames, history, live, names, peers, regions, rollouts};
+use super::{dispatches, exports, frames, history, live, names, peers, regions, rollouts};
 
 /// The interval at which histogram samples are aggregated. Otherwise they accumulate until the next
 /// scrape.
@@ -52,6 +52,7 @@ impl Metrics {
         describe_tls();
         describe_peers();
         frames::register();
+        exports::register();
         peers::register();
         dispatches::register();
         live::register();

@@ -1,6 +1,7 @@
 //! Logs and metrics.
 
 pub mod dispatches;
+pub mod exports;
 pub mod frames;
 pub mod history;
 pub mod live;

@@ -59,6 +59,12 @@ pub const ROLLOUTS: &str = "ampora_rollouts";
 pub const ROLLOUT_TRANSITIONS: &str = "ampora_rollout_state_transitions_total";
 /// Counter: rollouts that a gate stopped, by `gate`.
 pub const ROLLOUT_GATE_FIRED: &str = "ampora_rollout_gate_fired_total";
+/// Counter, `outcome` (`used`, `overload`, `no_owner`, `unwanted`, `auth`, `oversize`, `malformed`): exports of
+/// collectors' own metrics and logs.
+pub const FLOW_EXPORTS: &str = "ampora_flow_exports_total";
+/// Counter, `group`, `signal`, `outcome` (`accepted`, `refused`, `filtered`, `sent`, `failed`): the items of the agents
+/// that this node owns.
+pub const FLOW_ITEMS: &str = "ampora_flow_items_total";
 /// Gauge, `region`.
 pub const REGION_REACHABLE: &str = "ampora_region_reachable";
 /// Histogram, `region`, `outcome` (`ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`).

@@ -63,6 +63,8 @@ pub enum PeerCall {
         /// The maximum age of a ping whose answer counts as proof.
         within_ms: u64,
     },
+    /// An encoded message about collectors' own telemetry; answered by [`PeerAnswer::Telemetry`].
+    Telemetry(Bytes),
 }
 
 /// The response to a [`PeerCall`].
@@ -92,6 +94,8 @@ pub enum PeerAnswer {
     Usage(Option<NodeUsage>),
     /// The state of the probed agent.
     Probed(ProbeResult),
+    /// The encoded answer, or `None` if the node is starting or does not understand the message.
+    Telemetry(Option<Bytes>),
 }
 
 /// The answer to the question whether an agent is alive.
@@ -250,7 +254,7 @@ impl PeerCall {
                 [&join.peer_address, &join.name, &join.version].into_iter().all(|text| is_text_within_limit(text))
             }
             Self::AnnounceAddress(address) => is_text_within_limit(address),
-            Self::Raft(_) | Self::Body(_) | Self::Usage | Self::Probe { .. } => true,
+            Self::Raft(_) | Self::Body(_) | Self::Usage | Self::Probe { .. } | Self::Telemetry(_) => true,
         }
     }
 
@@ -262,6 +266,7 @@ impl PeerCall {
             | Self::Exchange(_)
             | Self::LastSeen(_)
             | Self::Probe { .. }
+            | Self::Telemetry(_)
             | Self::Body(_)
             | Self::History(_)
             | Self::Usage
@@ -309,6 +314,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Tells whether an agent has proven to be alive in the last `within_ms`, and pings it otherwise.
     fn probe(&self, _uid: InstanceUid, _within_ms: u64) -> ProbeResult {
         ProbeResult::Silent
+    }
+
+    /// Answers an encoded message about collectors' own telemetry.
+    fn telemetry(&self, _from: NodeId, _message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Measures this node's resource usage.

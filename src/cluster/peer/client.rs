@@ -258,7 +258,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
             "append" | "vote" | "pre_vote" | "transfer_leader" => Lane::Raft,
             _ => Lane::Log,
         },
-        PeerCall::Body(_) | PeerCall::History(_) => Lane::Bulk,
+        PeerCall::Body(_) | PeerCall::History(_) | PeerCall::Telemetry(_) => Lane::Bulk,
         PeerCall::Hello(_)
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
@@ -410,6 +410,7 @@ fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::Exchanged(_)
         | PeerAnswer::LastSeen(_)
         | PeerAnswer::Probed(_)
+        | PeerAnswer::Telemetry(_)
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
         | PeerAnswer::Usage(_)

@@ -300,6 +300,9 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (PeerIdentity::Member(_), PeerCall::Probe { uid, within_ms }) => {
             PeerAnswer::Probed(handler.probe(uid, within_ms))
         }
+        (PeerIdentity::Member(from), PeerCall::Telemetry(message)) => {
+            PeerAnswer::Telemetry(handler.telemetry(from, message).await)
+        }
         (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(handler.usage().await),
         (PeerIdentity::Member(from), PeerCall::Body(hash)) => PeerAnswer::Body(handler.body(from, hash).await),
         (PeerIdentity::Member(from), PeerCall::History(query)) => {

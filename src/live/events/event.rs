@@ -138,7 +138,9 @@ impl From<AgentChange> for LiveEvent {
 /// Returns the kind of event for an agent that exists after the change, or `None` if nothing has changed.
 fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option<LiveKind> {
     let before_if_same_state = before.filter(|before| before.state == after.state);
-    if before_if_same_state.is_some_and(|before| Arc::ptr_eq(&before.record, &after.record)) {
+    if before_if_same_state
+        .is_some_and(|before| Arc::ptr_eq(&before.record, &after.record) && before.flow.state() == after.flow.state())
+    {
         return None;
     }
     let is_same_session = before_if_same_state.is_some_and(|before| before.record.session == after.record.session);

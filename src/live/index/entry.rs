@@ -10,6 +10,7 @@ use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
 use ampora_time::WallTime;
 
 use super::Trigrams;
+use crate::flow::{Standing, Standings};
 use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
@@ -31,9 +32,12 @@ pub struct IndexedAgent {
     pub condition: Condition,
     /// Whether the agent runs its desired version, or why it does not.
     pub config: ConfigCondition,
+    /// Whether the agent's data arrives.
+    pub flow: Standing,
     /// The agent's group and desired version.
     pub assignment: Arc<Assignment>,
-    pub(super) owner: Option<NodeId>,
+    /// The node that owns the agent's session.
+    pub owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
     pub(super) silent_since: Option<WallTime>,
 }
@@ -77,7 +81,7 @@ impl IndexedAgent {
         record: &Arc<AgentRecord>,
         redacted: Arc<AgentRecord>,
         group: Option<&Arc<Group>>,
-        context: StateContext,
+        (context, standings): (StateContext, &Standings),
         assignments: &mut Assignments,
     ) -> Self {
         let state = context.state(fleet, record);
@@ -97,6 +101,7 @@ impl IndexedAgent {
             state,
             condition: condition(record, state),
             config: config_condition(record, &desired, fleet, state),
+            flow: standings.of(record, desired.version.as_ref(), state),
             assignment: assignments.intern(Assignment {
                 group: group.map(|group| Arc::clone(&group.name)),
                 withheld: withheld(record, &desired).cloned(),

@@ -26,6 +26,7 @@ use self::problems::Problems;
 pub use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
 pub use self::trigrams::Trigrams;
+use super::flow::{Standing, Standings};
 use super::state::StateContext;
 
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
@@ -50,6 +51,9 @@ pub struct AgentIndex {
     by_config: [usize; ConfigCondition::ALL.len()],
     by_owner: BTreeMap<NodeId, usize>,
     by_group: Map<Arc<str>, usize, LEAF_SIZE>,
+    /// The standings that owners had reported.
+    standings: Standings,
+    by_standing: Map<(Option<Arc<str>>, Standing), usize, LEAF_SIZE>,
     /// The number of agents that lost their node and are expected to reconnect.
     awaiting_reconnect: usize,
     problems: Problems,
@@ -105,9 +109,10 @@ impl GroupChanges {
 }
 
 impl AgentIndex {
-    /// Returns `true` if the index includes the entry `applied_index` and no deadline check is due.
-    pub fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
+    /// Returns `true` if the index includes the entry `applied_index` and `standings`, and no deadline check is due.
+    pub fn is_current(&self, applied_index: u64, context: StateContext, standings: &Standings) -> bool {
         self.applied_index >= applied_index
+            && self.standings.is_same(standings)
             && self.starting_node == context.starting_node
             && !self.is_check_due(context)
     }
@@ -120,9 +125,10 @@ impl AgentIndex {
     ///
     /// The cost is proportional to the number of changed agents. If a group, a rollout or a node has changed, the update also
     /// takes one pass over all agents.
-    pub fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
+    pub fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext, standings: &Standings) -> Self {
         let mut next =
             Self { fleet: fleet.clone(), applied_index, starting_node: context.starting_node, ..self.clone() };
+        next.standings = standings.clone();
         let group_changes = GroupChanges::between(&self.fleet, fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.awaiting_reconnect == 0 {
@@ -130,15 +136,16 @@ impl AgentIndex {
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);
+        uids.extend(standings.changed_since(&self.standings));
         if is_check_due || nodes_changed || !group_changes.is_empty() {
             let affected = self.agents(None).filter(|agent| {
                 group_changes.may_affect(agent)
                     || (nodes_changed || agent.is_awaiting_reconnect()) && agent.is_outdated(fleet, context)
             });
             uids.extend(affected.map(|agent| agent.uid));
-            uids.sort();
-            uids.dedup();
         }
+        uids.sort();
+        uids.dedup();
         let (mut redactor, mut assignments) = (Redactor::default(), Assignments::default());
         for uid in uids {
             let new = fleet.agent(uid).map(|record| {
@@ -151,7 +158,7 @@ impl AgentIndex {
                     None => fleet.group_of(record),
                 };
                 let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
-                IndexedAgent::new(fleet, record, redacted, group, context, &mut assignments)
+                IndexedAgent::new(fleet, record, redacted, group, (context, standings), &mut assignments)
             });
             next.replace(uid, new.map(Arc::new));
         }
@@ -175,6 +182,7 @@ impl AgentIndex {
             if let Some(group) = &agent.assignment.group {
                 problems::adjust_count(&mut self.by_group, Arc::clone(group), delta);
             }
+            problems::adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
             if agent.is_awaiting_reconnect() {
                 adjust(&mut self.awaiting_reconnect);
             }
@@ -216,6 +224,11 @@ impl AgentIndex {
     /// Returns the number of members of a group.
     pub fn count_members(&self, group: &str) -> usize {
         self.by_group.get(group).copied().unwrap_or(0)
+    }
+
+    /// Returns the numbers of agents by group and standing.
+    pub fn count_standings(&self) -> impl Iterator<Item = (Option<&Arc<str>>, Standing, usize)> {
+        self.by_standing.into_iter().map(|((group, standing), count)| (group.as_ref(), *standing, *count))
     }
 
     /// Returns the number of agents that a node owns.

@@ -7,6 +7,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Expr, ReservedKey, Selector, Term, Test};
 use ampora_rest::agents::{AgentState, Condition, ConfigCondition};
+use ampora_rest::flow::FlowState;
 use ampora_view::redact;
 
 use super::{Column, contains_ignoring_case};
@@ -78,6 +79,12 @@ impl AgentFilter {
     /// Returns `true` if the filter has no conditions, and so matches all agents.
     pub fn is_all(&self) -> bool {
         self.conditions.is_empty()
+    }
+
+    /// Returns the name of the group if the filter is nothing but `group=NAME`.
+    pub fn only_group(&self) -> Option<&Arc<str>> {
+        let [Expr::Term(Term { key, test: Test::Is(name) })] = &self.conditions[..] else { return None };
+        (key.reserved() == Some(ReservedKey::Group)).then_some(name)
     }
 
     /// Returns `true` if the agent meets all conditions.
@@ -186,8 +193,8 @@ fn values(test: &Test) -> &[Arc<str>] {
     }
 }
 
-/// Rejects unknown values for `state` and `config`: `state!=helthy` would otherwise select the whole fleet for a
-/// restart.
+/// Rejects unknown values for `state`, `config` and `flow`: `state!=helthy` would otherwise select the whole fleet
+/// for a restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     let allowed: Vec<&str> = match key.reserved() {
         Some(ReservedKey::State) => {
@@ -197,6 +204,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
         Some(ReservedKey::Config) => {
             ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED]).collect()
         }
+        Some(ReservedKey::Flow) => FlowState::ALL.iter().map(|state| state.as_str()).collect(),
         _ => return Ok(()),
     };
     if values(test).iter().all(|value| allowed.contains(&&**value)) {

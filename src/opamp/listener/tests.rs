@@ -2,6 +2,7 @@
 
 use std::task::{Context, Poll};
 
+use ampora_raft::ids::InstanceUid;
 use bytes::Bytes;
 use futures_util::future::select_all;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
@@ -12,7 +13,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::sync::watch;
 
 use super::*;
-use crate::exchange::{AgentConnection, AuthFailure, CloseReason, MessageReply, Push, RetryAfter};
+use crate::exchange::{
+    AgentConnection, AuthFailure, CloseReason, ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
+};
 use crate::reply::PROTOBUF;
 
 /// The token whose polls stay in progress.
@@ -50,6 +53,14 @@ impl AgentHandler for HoldingHandler {
     }
 
     fn poll_deferred(&self, _: &str, _: Duration) {}
+
+    fn exporter(&self, _: &HeaderMap) -> Option<InstanceUid> {
+        unreachable!()
+    }
+
+    fn export(&self, _: InstanceUid, _: ExportKind, _: Bytes) -> Result<(), MalformedExport> {
+        unreachable!()
+    }
 }
 
 impl AgentConnection for NoSocket {

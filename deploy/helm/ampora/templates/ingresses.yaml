@@ -1,4 +1,5 @@
-{{- range $listener, $path := dict "agents" (dig "opamp" "path" "/v1/opamp" .Values.config) "admin" "/" }}
+{{- $agentPaths := list (dig "opamp" "path" "/v1/opamp" .Values.config) "/v1/metrics" "/v1/logs" }}
+{{- range $listener, $paths := dict "agents" $agentPaths "admin" (list "/") }}
 {{- $ingress := (get $.Values $listener).ingress }}
 {{- if $ingress.enabled }}
 ---
@@ -23,6 +24,7 @@ spec:
     - host: {{ quote $ingress.host }}
       http:
         paths:
+          {{- range $path := $paths }}
           - path: {{ quote $path }}
             pathType: Prefix
             backend:
@@ -30,5 +32,6 @@ spec:
                 name: {{ include "ampora.name" $ }}-{{ $listener }}
                 port:
                   name: {{ $listener }}
+          {{- end }}
 {{- end }}
 {{- end }}

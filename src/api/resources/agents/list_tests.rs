@@ -264,7 +264,12 @@ async fn an_updated_index_equals_a_rebuilt_one() {
             make_random_change(&app, &mut rng).await;
         }
         let updated = app.api.index().await.unwrap();
-        let rebuilt = AgentIndex::default().advance(&updated.fleet, 0, app.api.state_context());
+        let rebuilt = AgentIndex::default().advance(
+            &updated.fleet,
+            0,
+            app.api.state_context(),
+            &app.api.backend.flow().standings,
+        );
         let [a, b] = [&*updated, &rebuilt].map(|index| {
             let counts = (index.count_members("g1"), index.count_owned(NodeId(1)));
             (Vec::from_iter(index.agents(None)), Vec::from_iter(index.problems()), counts)

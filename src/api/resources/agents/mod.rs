@@ -54,7 +54,7 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "agents",
     text: "Agents, their reports and their configuration state.",
-    routes: &[routes, super::summary::routes, super::events::routes],
+    routes: &[routes, super::flow::routes, super::summary::routes, super::events::routes],
     parameters: &[PathParameter {
         place: "{uid}",
         text: "The instance uid of an agent.",
@@ -163,7 +163,7 @@ pub(crate) fn authorize_selector(selector: Option<&str>, role: Role) -> Result<(
 }
 
 /// Parses a UID path parameter.
-fn parse_uid(text: &str) -> Result<InstanceUid, Problem> {
+pub(crate) fn parse_uid(text: &str) -> Result<InstanceUid, Problem> {
     InstanceUid::parse_str(text)
         .map_err(|_| Problem::at(Code::InvalidParameter, "/path/uid", "the agent UID must be a UUID"))
 }

@@ -8,6 +8,7 @@ use ampora_regions::totals::{CountTotals, SummaryTotals};
 use ampora_regions::{CallError, wire};
 use ampora_rest::agents::Agent;
 use ampora_rest::endpoint::Request;
+use ampora_rest::flow::FleetFlow;
 use ampora_rest::groups::{Group, LIST_GROUPS};
 use ampora_rest::regions::MissingRegion;
 use ampora_rest::rollouts::{LIST_ROLLOUTS, Rollout};
@@ -28,7 +29,7 @@ use crate::http::paging::{PageKeys, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::RequestPermit;
 
-/// The maximum size of a page from a region.
+/// The maximum size of a page or a flow from a region.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The maximum size of a summary or of counts.
 const TOTALS_BYTES_MAX: usize = 512 * 1024;
@@ -222,6 +223,18 @@ pub(super) async fn summary(api: &Api, scope: &Scope, local: LocalCall) -> Resul
         }
     };
     ClusterAnswers::gather_totals(api, scope, local).await?.respond(merge).await
+}
+
+/// Adds up flows of data. Fails if no cluster has answered, because zeros would look like a fleet without data.
+pub(super) async fn flow(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
+    let merge = |answers: &ClusterAnswers| {
+        let (parsed, mut missing) = answers.parse(wire::parse)?;
+        match missing.pop_if(|_| parsed.is_empty()) {
+            Some(region) => Err(region.into()),
+            None => Ok(json!(FleetFlow { incomplete: Some(missing), ..ampora_regions::flow::sum(parsed) }).to_string()),
+        }
+    };
+    ClusterAnswers::gather(api, scope, local, PAGE_BYTES_MAX, &|_| scope.target.clone()).await?.respond(merge).await
 }
 
 /// Returns an object from one region. If several regions have a record of an agent, prefers a region where it is

@@ -98,6 +98,7 @@ pub(crate) async fn route_by_region(
         AcrossRegions::List => read::list(api, &scope, local).await,
         AcrossRegions::Counts => read::counts(api, &scope, local).await,
         AcrossRegions::Summary => read::summary(api, &scope, local).await,
+        AcrossRegions::Flow => read::flow(api, &scope, local).await,
         AcrossRegions::Agent | AcrossRegions::Object => read::object(api, &scope, local).await,
         AcrossRegions::Events => events::merged(api, scope, local).await,
         AcrossRegions::RolloutCommand => match scope.named_region() {

@@ -25,6 +25,7 @@ pub(super) fn concerns(
     status: &RaftStatus,
     down_nodes: &[NodeId],
     backup_overdue: Option<Duration>,
+    data_losses: Vec<Concern>,
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
@@ -54,6 +55,7 @@ pub(super) fn concerns(
         .into_iter()
         .chain(node_concerns)
         .chain(backup)
+        .chain(data_losses)
         .chain(group_concerns)
         .chain(index.problems().map(of_agents));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();

@@ -57,6 +57,9 @@ section! {
         trusted_proxies: Vec<IpNet> => networks();
         /// Maximum number of agent connections to this node.
         max_connections: u32 = 100_000 => whole("number", 1..=1_000_000);
+        /// Maximum number of connections that stay open for collectors' own telemetry. They do not count toward
+        /// `max_connections`. Further exports are taken too, and their connections are then closed.
+        max_telemetry_connections: u32 = 10_000 => whole("number", 0..=1_000_000);
         /// New connections above this rate get 503 and a jittered Retry-After.
         accept_rate_per_second: u32 = 2_000 => whole("number", 1..=1_000_000);
         /// Time between pings to a silent WebSocket.

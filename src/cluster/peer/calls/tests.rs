@@ -13,7 +13,7 @@ fn position() -> Position {
     Position { at: WallTime::from_ms(300), stream: StreamId(7), seq: 1 }
 }
 
-fn sample_calls() -> [PeerCall; 10] {
+fn sample_calls() -> [PeerCall; 11] {
     let raft = serde_json::from_value(json!("ReadIndex")).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
     let join = JoinRequest {
@@ -49,6 +49,7 @@ fn sample_calls() -> [PeerCall; 10] {
         PeerCall::AnnounceAddress("a:1".into()),
         PeerCall::Usage,
         PeerCall::Probe { uid: InstanceUid::from_u128(5), within_ms: 300 },
+        PeerCall::Telemetry(Bytes::from_static(b"t")),
     ]
 }
 
@@ -56,7 +57,7 @@ fn usage() -> NodeUsage {
     NodeUsage { wall_time: WallTime::from_ms(7), readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
-fn sample_answers() -> [PeerAnswer; 20] {
+fn sample_answers() -> [PeerAnswer; 21] {
     let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
     let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
@@ -95,6 +96,7 @@ fn sample_answers() -> [PeerAnswer; 20] {
         PeerAnswer::Probed(ProbeResult::Alive),
         PeerAnswer::Probed(ProbeResult::Undecided),
         PeerAnswer::Probed(ProbeResult::Silent),
+        PeerAnswer::Telemetry(Some(Bytes::from_static(b"t"))),
     ]
 }
 
@@ -114,7 +116,7 @@ fn the_encoding_of_calls_and_responses_is_stable() {
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
-const CALLS: [&str; 10] = [
+const CALLS: [&str; 11] = [
     "0007",
     "0103312e3202010300",
     "0200c000020100010168017604626f6479",
@@ -125,8 +127,9 @@ const CALLS: [&str; 10] = [
     "0703613a31",
     "08",
     "091000000000000000000000000000000005fb2c01",
+    "0a0174",
 ];
-const ANSWERS: [&str; 20] = [
+const ANSWERS: [&str; 21] = [
     "00070005",
     "0103312e3202000101",
     "020004030101020202020202020202020202020202020202020202020202020202020202020203613a31",
@@ -147,4 +150,5 @@ const ANSWERS: [&str; 20] = [
     "0b00",
     "0b01",
     "0b02",
+    "0c010174",
 ];

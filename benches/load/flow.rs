@@ -1,0 +1,195 @@
+//! Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
+//!
+//! The same agents first run without telemetry, and the results are the differences. They share few connections, so
+//! that the cost of connections is left out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::clock::SystemClock;
+use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_OWN_METRICS, REPORTS_STATUS};
+use ampora_proto::wire;
+use ampora_rest::flow::{SHOW_FLOW, Telemetry};
+use ampora_rest::groups::PutGroup;
+use ampora_test_kit::{Stopwatch, requests, source};
+use ampora_time::Clock;
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use clap::Args;
+use futures_util::future::try_join_all;
+use futures_util::{SinkExt, StreamExt};
+use prost::Message as _;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use tokio_tungstenite::tungstenite::Message;
+
+use super::process::Server;
+
+const AGENTS_PER_SOCKET: usize = 1000;
+
+/// The number of connections that carry exports.
+const EXPORTERS: usize = 32;
+
+/// The time between two exports of an agent.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// The number of calls of `GET /flow`.
+const CALLS: usize = 200;
+
+/// The value of all item counters in the captured export.
+const CAPTURED_ITEMS: u64 = 600;
+
+/// The credentials that agents were offered, by instance uid.
+type Credentials = Arc<Mutex<BTreeMap<Bytes, String>>>;
+
+/// Options of the measurement.
+#[derive(Debug, Args)]
+pub(crate) struct Flow {
+    /// Number of agents
+    #[arg(long, default_value_t = 100_000)]
+    agents: usize,
+    /// Number of exports of each agent, one a minute. The first is not measured
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(2..))]
+    exports: u32,
+}
+
+impl Flow {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
+        let server = Server::ampora(None, &[]).await?;
+        server.call(requests::create_version("edge", "{}")).await?;
+        server.call(requests::put_group("all", &requests::assigning_at_once("edge", "*"))).await?;
+        let credentials = Credentials::default();
+        let numbers: Vec<_> = (1..=self.agents as u128).collect();
+        let gateways = numbers.chunks(AGENTS_PER_SOCKET).map(|agents| gateway(&server, agents, &credentials));
+        tokio::select! {
+            ended = try_join_all(gateways) => Err(ended.err().context("the sockets have closed")?),
+            results = self.measure(&server, &credentials) => results,
+        }
+    }
+
+    async fn measure(&self, server: &Server, credentials: &Credentials) -> anyhow::Result<Value> {
+        server.wait_until_quiet().await?;
+        let cpu_before = server.cpu_seconds()?;
+        tokio::time::sleep(INTERVAL).await;
+        let (idle_share, idle_bytes) = ((server.cpu_seconds()? - cpu_before) / INTERVAL.as_secs_f64(), server.memory());
+
+        server
+            .call(requests::put_group("all", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }))
+            .await?;
+        server.wait_until_quiet().await?;
+        let credentials: Vec<_> = credentials.lock().await.values().cloned().collect();
+        ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
+        let exports = Exports {
+            url: format!("http://{}/v1/metrics", server.agents_address()?),
+            captured: std::fs::read(source("src/flow/fixtures/three-pipelines.bin"))?,
+            started_ms: (SystemClock.wall_time() - 60_000).as_ms(),
+            http: reqwest::Client::new(),
+        };
+        exports.round(&credentials, 1).await?;
+        let (cpu_before, entries_before) = (server.cpu_seconds()?, server.metric("ampora_raft_applied_index").await?);
+        let stopwatch = Stopwatch::now();
+        for round in 2..=self.exports {
+            exports.round(&credentials, round.into()).await?;
+        }
+        let share = (server.cpu_seconds()? - cpu_before) / stopwatch.elapsed().as_secs_f64();
+        let entries = server.metric("ampora_raft_applied_index").await? - entries_before;
+        Ok(json!({
+            "agents": self.agents,
+            "reporting": server.call(SHOW_FLOW.call()).await?.agents.reporting,
+            "processor_share": share - idle_share,
+            "bytes_per_agent": server.memory().saturating_sub(idle_bytes) / self.agents.max(1) as u64,
+            "log_entries_per_minute": entries / f64::from(self.exports - 1),
+            "flow_p95_ms": flow_p95(server).await?.as_secs_f64() * 1000.0,
+        }))
+    }
+}
+
+/// Connects agents over one socket, and keeps the credentials that they are offered.
+async fn gateway(server: &Server, agents: &[u128], credentials: &Credentials) -> anyhow::Result<()> {
+    let (socket, _) = tokio_tungstenite::connect_async(server.agents.as_str()).await?;
+    let (mut sink, mut stream) = socket.split();
+    let describing = async {
+        for number in agents {
+            let message = wire::AgentToServer {
+                instance_uid: number.to_be_bytes().to_vec().into(),
+                capabilities: REPORTS_STATUS | ACCEPTS_REMOTE_CONFIG | REPORTS_OWN_METRICS,
+                agent_description: Some(wire::AgentDescription::default()),
+                ..Default::default()
+            };
+            sink.send(Message::binary([vec![0], message.encode_to_vec()].concat())).await?;
+        }
+        anyhow::Ok(())
+    };
+    let listening = async {
+        while let Some(message) = stream.next().await {
+            let Message::Binary(bytes) = message? else { continue };
+            let message = wire::ServerToAgent::decode(bytes.get(1..).unwrap_or_default())?;
+            let offer = message.connection_settings.and_then(|offers| offers.own_metrics?.headers?.headers.pop());
+            credentials.lock().await.extend(offer.map(|header| (message.instance_uid, header.value)));
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(describing, listening).map(drop)
+}
+
+/// Sends copies of a captured export of a collector with three pipelines.
+struct Exports {
+    url: String,
+    captured: Vec<u8>,
+    /// The start of all collectors.
+    started_ms: u64,
+    http: reqwest::Client,
+}
+
+impl Exports {
+    /// Sends one export of each agent, evenly spread over [`INTERVAL`].
+    async fn round(&self, credentials: &[String], round: u64) -> anyhow::Result<()> {
+        let (body, began) = (self.body(round), Instant::now());
+        let lanes = credentials.chunks(credentials.len().div_ceil(EXPORTERS).max(1)).map(async |credentials| {
+            for (index, credential) in credentials.iter().enumerate() {
+                tokio::time::sleep_until(began + INTERVAL.mul_f64(index as f64 / credentials.len() as f64)).await;
+                let request = self.http.post(&self.url).header("authorization", credential);
+                request
+                    .header("content-type", "application/x-protobuf")
+                    .body(body.clone())
+                    .send()
+                    .await?
+                    .error_for_status()?;
+            }
+            anyhow::Ok(())
+        });
+        try_join_all(lanes).await?;
+        tokio::time::sleep_until(began + INTERVAL).await;
+        Ok(())
+    }
+
+    /// Returns the captured export with the times and counters of a later one. All of them have a fixed width.
+    fn body(&self, round: u64) -> Bytes {
+        let times = [self.started_ms, self.started_ms + round * 60_000].map(|ms| (ms * 1_000_000).to_le_bytes());
+        let mut body = self.captured.clone();
+        for (at, window) in self.captured.windows(18).enumerate() {
+            // The fields 2 and 3 of a data point are its start and its time, whose highest byte is 0x18 in the capture.
+            if let [0x11, _, _, _, _, _, _, _, 0x18, 0x19, .., 0x18] = window {
+                body[at + 1..at + 9].copy_from_slice(&times[0]);
+                body[at + 10..at + 18].copy_from_slice(&times[1]);
+            } else if window[0] == 0x31 && window[1..9] == CAPTURED_ITEMS.to_le_bytes() {
+                body[at + 1..at + 9].copy_from_slice(&(round * CAPTURED_ITEMS).to_le_bytes());
+            }
+        }
+        body.into()
+    }
+}
+
+async fn flow_p95(server: &Server) -> anyhow::Result<Duration> {
+    let mut times = Vec::new();
+    for _ in 0..CALLS {
+        let stopwatch = Stopwatch::now();
+        server.call(SHOW_FLOW.call()).await?;
+        times.push(stopwatch.elapsed());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    times.sort();
+    Ok(times[CALLS * 95 / 100])
+}

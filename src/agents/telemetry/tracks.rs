@@ -1,0 +1,255 @@
+//! The tracks of the agents that this node owns. They are only in memory, so a new owner starts afresh.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_base::telemetry::exports::{ExportOutcome, count_exports};
+use ampora_base::telemetry::names;
+use ampora_collector::destinations::Outlets;
+use ampora_collector::own_metrics::Obstacle;
+use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
+use ampora_live::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::AgentRecord;
+use ampora_rest::flow::SilenceCause;
+use ampora_time::WallTime;
+use parking_lot::Mutex;
+
+use super::{intake, outlets};
+use crate::server::AgentServer;
+
+/// The number of locks. A pass over all tracks holds one at a time.
+const SHARDS: usize = 64;
+
+/// The time within which a collector sends the exports that give its first rates: two intervals and a restart.
+const STARTING_MS: u64 = 150_000;
+
+/// The longest time from sending an offer until the fleet has recorded it.
+const OFFER_LAG_MS: u64 = 60_000;
+
+/// The time after an offer within which the last export of the old process arrives.
+const SHUTDOWN_MS: u64 = 15_000;
+
+/// The error that times may have because they were taken a little late, or converted from fleet time.
+const CLOCK_SLACK_MS: u64 = 250;
+
+/// The tracks by agent.
+#[derive(Debug)]
+pub(super) struct Tracks([Mutex<BTreeMap<InstanceUid, Box<Watched>>>; SHARDS]);
+
+impl Default for Tracks {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Mutex::default()))
+    }
+}
+
+/// An agent that is asked for its metrics.
+#[derive(Debug)]
+struct Watched {
+    track: Track,
+    /// The time at which the track began.
+    since: WallTime,
+    /// The time of this node's last offer.
+    offered_at: Option<WallTime>,
+    /// The arrival of the last export.
+    heard_at: Option<WallTime>,
+    losing_since: Option<WallTime>,
+    /// The agent's group at its last export.
+    group: Option<Arc<str>>,
+    /// The start of the collector's process, with the outlets of the configuration that it had at its first export.
+    process: Option<(WallTime, Arc<Outlets>)>,
+}
+
+impl Tracks {
+    fn shard(&self, uid: InstanceUid) -> &Mutex<BTreeMap<InstanceUid, Box<Watched>>> {
+        &self.0[usize::from(uid.as_bytes()[15]) % SHARDS]
+    }
+
+    fn read<T>(&self, uid: InstanceUid, read: impl FnOnce(&Watched) -> T) -> Option<T> {
+        self.shard(uid).lock().get(&uid).map(|watched| read(watched))
+    }
+
+    /// Changes the track of an agent, which begins `now` if there is none.
+    fn update<T>(&self, uid: InstanceUid, now: WallTime, update: impl FnOnce(&mut Watched) -> T) -> T {
+        let new = || {
+            let track = Track::new(now);
+            Box::new(Watched {
+                track,
+                since: now,
+                offered_at: None,
+                heard_at: None,
+                losing_since: None,
+                group: None,
+                process: None,
+            })
+        };
+        update(self.shard(uid).lock().entry(uid).or_insert_with(new))
+    }
+}
+
+impl Watched {
+    fn asked_at(&self) -> WallTime {
+        self.offered_at.unwrap_or(self.since)
+    }
+
+    /// Records a sample, and returns the items since the previous one.
+    fn record(&mut self, mut sample: Sample, current: Arc<Outlets>, now: WallTime) -> Option<PerSignal<Counts>> {
+        // The last export of a process arrives when the agent already has its next configuration.
+        self.process.take_if(|(start, outlets)| *start != sample.start || **outlets == Outlets::default());
+        let (_, outlets) = self.process.get_or_insert((sample.start, current));
+        for reading in sample.readings.iter_mut().filter(|reading| reading.kind == Kind::Exporter) {
+            let configured = || outlets.destination(&reading.id, reading.signal.name()).cloned();
+            reading.destination = reading.destination.take().or_else(configured);
+        }
+        let delta = self.track.record(&sample, now);
+        self.heard_at = Some(now);
+        let is_losing = self.track.state(now) == Some(State::Losing);
+        self.losing_since = is_losing.then(|| self.losing_since.unwrap_or(now));
+        delta.map(|delta| delta.signals)
+    }
+
+    /// Returns the standing. `outlets` returns those of the agent's configuration, if they are known.
+    fn standing(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> Standing {
+        if let Some(state) = self.track.state(now) {
+            return state.into();
+        }
+        let is_heard = self.track.stale_at().is_some_and(|stale_at| now < stale_at);
+        let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
+        Standing::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
+            _ if is_heard => SilenceCause::Starting,
+            Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
+            Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
+            None if was_heard => SilenceCause::Stopped,
+            None if now.ms_since(self.asked_at()) < STARTING_MS => SilenceCause::Starting,
+            None if self.heard_at.is_some() => SilenceCause::Stopped,
+            None => SilenceCause::Unreachable,
+        })
+    }
+
+    fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime) {
+        figures.at = figures.at.max(self.heard_at);
+        if let (Some(delta), Some(group)) = (self.track.delta(now), &self.group) {
+            figures.add(uid, group, &delta, self.losing_since.unwrap_or(now));
+        }
+    }
+}
+
+/// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
+pub(crate) fn note_offer(server: &AgentServer, uid: InstanceUid, offers_telemetry: bool) {
+    let (tracks, at) = (&server.telemetry.tracks, server.clock.wall_time() - CLOCK_SLACK_MS);
+    if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
+        tracks.update(uid, at, |watched| watched.offered_at = Some(at));
+    }
+}
+
+fn owned<'a>(server: &AgentServer, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
+    fleet.agent_record(uid).filter(|_| intake::owner(fleet, uid) == Some(server.proposer.node))
+}
+
+/// Records samples of this node's agents.
+pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Sample)>) {
+    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+    let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
+    for (uid, sample) in samples {
+        let Some(record) = owned(server, &fleet, uid) else {
+            count_exports(ExportOutcome::NoOwner, 1);
+            continue;
+        };
+        let group = fleet.group_of(record);
+        // The first export can overtake the log entry that records the offer.
+        if !record.sent_telemetry() && !group.is_some_and(|group| group.telemetry) {
+            count_exports(ExportOutcome::Unwanted, 1);
+            continue;
+        }
+        let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
+        let outlets = outlets::load(server, &fleet, record.course.release).await;
+        let counts = server.telemetry.tracks.update(uid, now, |watched| {
+            watched.group = Some(Arc::clone(&group));
+            watched.record(sample, outlets, now)
+        });
+        count_exports(ExportOutcome::Used, 1);
+        let (counts, sums) = (counts.unwrap_or_default(), items.entry(group).or_default());
+        Signal::ALL.into_iter().for_each(|signal| sums[signal] += counts[signal]);
+    }
+    items.iter().for_each(|(group, counts)| count_items(group, counts));
+}
+
+fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
+    for (signal, counts) in counts.iter().filter(|(_, counts)| **counts != Counts::default()) {
+        for (outcome, items) in Counts::NAMES.into_iter().zip(counts.into_array()) {
+            let group = Arc::clone(group);
+            metrics::counter!(names::FLOW_ITEMS, "group" => group, "signal" => signal.name(), "outcome" => outcome)
+                .increment(items);
+        }
+    }
+}
+
+/// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
+/// for each agent.
+pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) -> Digest {
+    let (tracks, now) = (&server.telemetry.tracks, server.clock.wall_time());
+    let is_asked = |uid: &InstanceUid| owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry());
+    if has_telemetry {
+        server.registry.uids().into_iter().filter(is_asked).for_each(|uid| tracks.update(uid, now, |_| ()));
+    }
+    let mut digest = Digest::default();
+    for shard in &tracks.0 {
+        shard.lock().retain(|uid, watched| {
+            let Some(record) = owned(server, fleet, *uid).filter(|record| record.sent_telemetry()) else {
+                let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != server.proposer.node);
+                // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
+                let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
+                return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
+            };
+            let outlets = || server.telemetry.outlets.get_or_request(record.course.release?);
+            digest.standings.push((*uid, watched.standing(now, outlets)));
+            watched.add_to(&mut digest.figures, *uid, now);
+            true
+        });
+    }
+    digest
+}
+
+/// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.
+pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -> (Figures, HourSums) {
+    let now = server.clock.wall_time();
+    let (mut figures, mut hour) = (Figures::default(), HourSums::default());
+    for uid in uids {
+        server.telemetry.tracks.read(*uid, |watched| {
+            watched.add_to(&mut figures, *uid, now);
+            let points = if with_hour { watched.track.series(now) } else { Vec::new() };
+            // Some of the agents have not yet exported in the current minute.
+            points.iter().filter(|point| point.at + 60_000 <= now).for_each(|point| hour.add(1, point));
+        });
+    }
+    (figures, hour)
+}
+
+/// Returns the figures of one agent.
+pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Option<AgentFigures> {
+    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?.course.release).await;
+    server.telemetry.tracks.read(uid, |watched| AgentFigures {
+        standing: watched.standing(now, || Some(outlets)),
+        report: watched.track.report(now),
+        losing_since: watched.losing_since,
+        hour: watched.track.series(now),
+    })
+}
+
+/// Returns the evidence of an agent whose offer the fleet recorded `age_ms` ago.
+pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> Evidence {
+    let now = server.clock.wall_time();
+    let recorded = now - age_ms;
+    let known = server.telemetry.tracks.read(uid, |watched| {
+        // The collector may have restarted before the fleet recorded the offer, so the time of sending counts.
+        let sent =
+            watched.offered_at.filter(|sent| (recorded - OFFER_LAG_MS..recorded + CLOCK_SLACK_MS).contains(sent));
+        watched.track.evidence(sent.unwrap_or(recorded), now)
+    });
+    known.unwrap_or_else(|| {
+        let is_asked = server.consensus.view().fleet.agent_record(uid).is_some_and(|it| it.sent_telemetry());
+        Evidence::none(if is_asked { now } else { WallTime::ZERO }, recorded, now)
+    })
+}

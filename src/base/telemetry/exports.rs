@@ -1,0 +1,43 @@
+//! Metrics of the telemetry that collectors send about themselves.
+
+use std::sync::LazyLock;
+
+use metrics::{Counter, describe_counter};
+use strum::VariantArray;
+
+use super::frames::counters;
+use super::names;
+
+/// The fate of one export of a collector's own metrics or logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub enum ExportOutcome {
+    /// This node owns the agent and has used the export.
+    Used,
+    /// Answered with 200, and dropped for lack of room.
+    Overload,
+    /// Answered with 200, and dropped because no reachable node owns the agent.
+    NoOwner,
+    /// Answered with 200, and dropped because the agent is not asked for it.
+    Unwanted,
+    /// Refused for its credential.
+    Auth,
+    /// Refused for its size.
+    Oversize,
+    /// Refused for its method, type or content.
+    Malformed,
+}
+
+static EXPORTS: LazyLock<Vec<Counter>> = LazyLock::new(|| counters::<ExportOutcome>(names::FLOW_EXPORTS, "outcome"));
+
+/// Describes the metrics, and initializes the counters to 0. The recorder must be installed first.
+pub(super) fn register() {
+    describe_counter!(names::FLOW_EXPORTS, "Exports of collectors' own metrics and logs, by outcome");
+    describe_counter!(names::FLOW_ITEMS, "Items that the agents of this node handled, by group, signal and outcome");
+    LazyLock::force(&EXPORTS);
+}
+
+/// Counts exports that had the same fate.
+pub fn count_exports(outcome: ExportOutcome, exports: usize) {
+    EXPORTS[outcome as usize].increment(exports as u64);
+}

@@ -1,0 +1,233 @@
+//! Collectors export their own metrics and logs to any node, and every node shows the flow of their data.
+//!
+//! The exports were captured from real collectors.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
+use ampora_rest::agents::AgentListQuery;
+use ampora_rest::flow::{
+    AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW,
+    STREAM_AGENT_LOGS, SilenceCause, Telemetry,
+};
+use ampora_rest::groups::PutGroup;
+use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_test_kit::proxy::cluster::{haproxy, nginx};
+use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, source};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tempfile::TempDir;
+
+use crate::AMPORA;
+
+const CONFIGURATION: &str = "
+receivers: {otlp: {protocols: {http: {endpoint: 'localhost:4318'}}}}
+exporters: {otlp_http/out: {endpoint: 'https://backend.example.com'}}
+service: {pipelines: {traces: {receivers: [otlp], exporters: [otlp_http/out]}}}
+";
+
+const PROTOBUF: &str = "Content-Type: application/x-protobuf";
+
+fn captured(name: &str) -> Vec<u8> {
+    std::fs::read(source(&format!("src/flow/fixtures/{name}.bin"))).unwrap()
+}
+
+fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(body).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// Posts a body in one chunk, as a collector does if it compresses. Returns the status, and the open connection.
+fn post(address: SocketAddr, path: &str, headers: &[&str], body: &[u8]) -> (u16, TcpStream) {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let head = format!("POST {path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n{}", headers.join("\r\n"));
+    let start = format!("{head}\r\n\r\n{:x}\r\n", body.len());
+    // The node may answer before it has read everything.
+    drop(stream.write_all(&[start.as_bytes(), body, b"\r\n0\r\n\r\n"].concat()));
+    let mut status_line = [0; 12];
+    stream.read_exact(&mut status_line).unwrap();
+    (str::from_utf8(&status_line[9..]).unwrap().parse().unwrap(), stream)
+}
+
+/// An agent that has been asked for its own metrics.
+struct Collector {
+    agent: Agent,
+    /// The header with its credential.
+    authorization: String,
+}
+
+impl Collector {
+    fn connected(node: &Node) -> Self {
+        let mut agent = Agent::new("edge");
+        agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_OWN_LOGS;
+        agent.connect(node.opamp_addr);
+        agent.hello();
+        agent.wait_until("the offers", |agent| !agent.offers.is_empty() && !agent.settings.is_empty());
+        agent.apply();
+        let offer = agent.settings[0].own_metrics.clone().unwrap();
+        Self { authorization: format!("Authorization: {}", offer.headers.unwrap().headers[0].value), agent }
+    }
+
+    fn export(&self, address: SocketAddr, name: &str) -> u16 {
+        let headers = [self.authorization.as_str(), PROTOBUF, "Content-Encoding: gzip"];
+        post(address, "/v1/metrics", &headers, &gzip(&captured(name))).0
+    }
+
+    /// Repeats an export until its agent has a state. The repetitions are duplicates.
+    fn export_until(&self, node: &Node, name: &str, state: FlowState) -> AgentFlow {
+        eventually("the state of the flow", || {
+            assert_eq!(self.export(node.opamp_addr, name), 200);
+            let flow = node.try_call(&SHOW_AGENT_FLOW.at([&self.agent.uid.to_string()])).ok();
+            flow.filter(|flow| flow.state == state.into())
+        })
+    }
+}
+
+fn switch_on(node: &Node) {
+    node.create_version("edge", CONFIGURATION);
+    let group = PutGroup { telemetry: Some(Telemetry::On), ..requests::assigning_at_once("edge", "conf=edge") };
+    node.call(&requests::put_group("edge", &group));
+}
+
+fn flow_until(node: &Node, filter: Option<&str>, condition: impl FnMut(&FleetFlow) -> bool) -> FleetFlow {
+    let query = FlowQuery { filter: filter.map(str::to_owned), ..FlowQuery::default() };
+    node.call_until(&SHOW_FLOW.call().query(&query), "the flow", condition)
+}
+
+#[test]
+fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    switch_on(&cluster[1]);
+    let [healthy, stuck, silent] = [1, 2, 2].map(|slot| Collector::connected(&cluster[slot]));
+
+    // Both exports name the same instance, and neither goes to its agent's owner.
+    let flow = healthy.export_until(&cluster[3], "healthy-1", FlowState::Flowing);
+    assert!((flow.signals.unwrap().traces.accepted - 1190.0 / 60.0).abs() < 0.1, "{flow:?}");
+    stuck.export_until(&cluster[1], "exporter-down-1", FlowState::Flowing);
+    let flow = stuck.export_until(&cluster[3], "exporter-down-2", FlowState::Losing);
+    assert_eq!(flow.exporters[0].destination.as_deref(), Some("backend.example.com:443"));
+    let flow = cluster[3].read(&SHOW_AGENT_FLOW.at([&silent.agent.uid.to_string()]));
+    assert_eq!((flow.cause, flow.signals), (Some(SilenceCause::Starting.into()), None));
+
+    for node in [1, 2, 3].map(|slot| &cluster[slot]) {
+        let flow = flow_until(node, None, |flow| flow.agents.reporting == 2 && flow.agents.losing == 1);
+        assert_eq!((flow.agents.total, flow.destinations.len(), flow.edges.len()), (3, 2, 2), "{flow:#?}");
+        assert_eq!((&*flow.destinations[0].name, flow.destinations[0].losing), ("backend.example.com:443", 1));
+        let query = AgentListQuery { filter: Some("flow=losing".to_owned()), ..AgentListQuery::default() };
+        let rows = node.read(&requests::list_rows().query(&query)).items;
+        assert_eq!(rows.iter().map(|row| row.instance_uid).collect::<Vec<_>>(), [stuck.agent.uid]);
+        let attention = node.read(&SHOW_SUMMARY.call()).attention;
+        let loss = attention.iter().find(|concern| concern.code == ConcernCode::DataLoss).unwrap();
+        assert_eq!(loss.text, "1 agent loses traces on the way to backend.example.com:443");
+    }
+    let flow = flow_until(&cluster[3], Some("flow=flowing"), |flow| flow.missing_nodes.is_empty());
+    assert!(flow.agents.total == 1 && (flow.signals.traces.sent - 1180.0 / 60.0).abs() < 0.1, "{flow:#?}");
+    let sent = r#"ampora_flow_items_total{group="edge",signal="traces",outcome="sent"}"#;
+    assert!((cluster[1].metric(sent) - 1180.0).abs() < 0.5);
+
+    // Without agents, a point can come only from the file or from another node.
+    let [_, _, first] = [1, 2, 3].map(|slot| flow_until(&cluster[slot], None, |flow| !flow.series.points.is_empty()));
+    drop((healthy, stuck, silent));
+    flow_until(&cluster[1], None, |flow| flow.groups.iter().all(|group| group.signals.traces.accepted <= 0.0));
+    let file = cluster[3].data_dir().join("flow.series");
+    cluster.stop(3);
+    std::fs::remove_file(file).unwrap();
+    cluster.start_again(3);
+    flow_until(&cluster[3], None, |flow| flow.series.points.iter().any(|point| point.at == first.series.points[0].at));
+}
+
+#[test]
+fn the_series_survive_a_restart_of_the_only_node() {
+    let mut node = AMPORA.start(&[]);
+    switch_on(&node);
+    let collector = Collector::connected(&node);
+    collector.export_until(&node, "healthy-1", FlowState::Flowing);
+    let before = flow_until(&node, Some("group=edge"), |flow| !flow.series.points.is_empty());
+    drop(collector);
+    node.stop();
+    node.start_again();
+    flow_until(&node, Some("group=edge"), |flow| flow.series.points.first() == before.series.points.first());
+}
+
+#[test]
+fn bad_exports_are_refused_and_counted() {
+    let node = AMPORA.start(&[]);
+    switch_on(&node);
+    let collector = Collector::connected(&node);
+    let (own, good) = (collector.authorization.as_str(), captured("healthy-1"));
+    let forged = format!("{}{}", &own[..own.len() - 1], if own.ends_with('0') { '1' } else { '0' });
+    let (large, zipped) = (vec![0; (1 << 20) + 1], "Content-Encoding: gzip");
+    let requests: [(&[&str], &[u8], u16); 8] = [
+        (&[PROTOBUF], &good, 401),
+        (&[&forged, PROTOBUF], &good, 401),
+        (&[own, PROTOBUF], &large, 413),
+        (&[own, PROTOBUF, zipped], &gzip(&large), 413),
+        (&[own, PROTOBUF], &good[..good.len() / 2], 400),
+        (&[own, PROTOBUF, zipped], &good, 400),
+        (&[own, PROTOBUF, "Content-Encoding: br"], &good, 415),
+        (&[own, "Content-Type: application/json"], b"{}", 415),
+    ];
+    for (headers, body, status) in requests {
+        assert_eq!(post(node.opamp_addr, "/v1/metrics", headers, body).0, status, "{headers:?}");
+    }
+    for (outcome, count) in [("auth", 2.0), ("oversize", 2.0), ("malformed", 4.0), ("used", 0.0)] {
+        let counted = node.metric(&format!("ampora_flow_exports_total{{outcome=\"{outcome}\"}}"));
+        assert!((counted - count).abs() < 0.5, "{outcome}: {counted}");
+    }
+    // Agents get 429 after many failed attempts.
+    assert!((0..50).all(|_| post(node.opamp_addr, "/v1/metrics", &[&forged, PROTOBUF], &good).0 == 401));
+}
+
+#[test]
+fn exports_take_no_place_from_agents_and_need_none() {
+    let node = AMPORA.start(&["opamp.max_connections=2", "opamp.max_telemetry_connections=1"]);
+    switch_on(&node);
+    let first = Collector::connected(&node);
+    let export = || post(node.opamp_addr, "/v1/metrics", &[&first.authorization, PROTOBUF], &captured("healthy-1"));
+    let open = [export(), export(), export()];
+    let _second = Collector::connected(&node);
+    assert_eq!((open.each_ref().map(|(status, _)| *status), export().0), ([200; 3], 200));
+}
+
+#[test]
+fn without_a_quorum_a_node_takes_exports_and_the_proxies_never_ask_for_a_retry() {
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    switch_on(&cluster[1]);
+    let collector = Collector::connected(&cluster[1]);
+    let dirs = [(); 2].map(|()| TempDir::new().unwrap());
+    let proxies = [nginx(&cluster, dirs[0].path()), haproxy(&cluster, dirs[1].path())];
+    for (_, address) in &proxies {
+        eventually("an export through the proxy", || collector.export(*address, "healthy-1") == 200);
+    }
+    cluster.kill(2);
+    cluster.kill(3);
+    assert_eq!(collector.export(cluster[1].opamp_addr, "healthy-2"), 200);
+    cluster.kill(1);
+    assert_eq!(proxies.each_ref().map(|(_, address)| collector.export(*address, "healthy-2")), [500; 2]);
+}
+
+#[test]
+fn a_log_is_redacted_and_kept_only_while_its_stream_is_open() {
+    let node = AMPORA.start(&[]);
+    switch_on(&node);
+    let collector = Collector::connected(&node);
+    let uid = collector.agent.uid.to_string();
+    let send = |text: &str| {
+        // The fields from the text outwards: `string_value`, `body`, `log_records`, `scope_logs`, `resource_logs`.
+        let wrap =
+            |inner: Vec<u8>, field: u8| [vec![field << 3 | 2, u8::try_from(inner.len()).unwrap()], inner].concat();
+        let body = [1, 5, 2, 2, 1].into_iter().fold(text.as_bytes().to_vec(), wrap);
+        assert_eq!(post(node.opamp_addr, "/v1/logs", &[&collector.authorization, PROTOBUF], &body).0, 200);
+    };
+    send("before the stream");
+    node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 600 }));
+    send("cannot reach https://me:hunter2secret@backend.example.com");
+    let lines = node.read(&SHOW_AGENT_LOGS.at([&uid])).items;
+    assert!(lines.len() == 1 && lines[0].message.starts_with("cannot reach"), "{lines:?}");
+    assert!(!lines[0].message.contains("hunter2"), "{lines:?}");
+    node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 0 }));
+    assert_eq!(node.read(&SHOW_AGENT_LOGS.at([&uid])).items, []);
+}
