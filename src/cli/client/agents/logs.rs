@@ -120,11 +120,9 @@ async fn follow(context: &CommandContext, uid: &str) -> Result<(), CliError> {
 }
 
 /// Formats a line. Its continuation lines are indented, so that they cannot pass for lines of their own.
-fn line_text(LogLine { at, level, component, message, error, .. }: &LogLine) -> String {
-    let component = component.as_ref().map(|id| format!("{}: ", cell(id))).unwrap_or_default();
-    let error = error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default();
-    let text = escape_lines(format!("{message}{error}").trim_end()).replace('\n', "\n    ");
-    format!("{}  {:5}  {component}{text}\n", cell(at), cell(level))
+fn line_text(LogLine { at, level, message, .. }: &LogLine) -> String {
+    let text = escape_lines(message.trim_end()).replace('\n', "\n    ");
+    format!("{}  {:5}  {text}\n", cell(at), cell(level))
 }
 
 #[cfg(test)]
@@ -133,21 +131,17 @@ mod tests {
     use crate::client::testing::{A_MINUTE_AGO, rendered};
 
     #[test]
-    fn lines_are_escaped_and_errors_indented() {
+    fn lines_are_escaped_and_continuations_indented() {
         let plain = LogLine {
             seq: 1,
             at: A_MINUTE_AGO.to_owned(),
             level: "info".into(),
-            component: None,
             message: "Everything is ready.\u{1b}[2J".into(),
-            error: None,
         };
         let failure = LogLine {
             seq: 2,
             level: "error".into(),
-            component: Some("otlphttp/logs".into()),
-            message: "Exporting failed. Dropping data.".into(),
-            error: Some("HTTP Status Code 401\nUnauthorized\n".into()),
+            message: "Exporting failed. Dropping data.: HTTP Status Code 401\nUnauthorized\n".into(),
             ..plain.clone()
         };
         insta::assert_snapshot!(rendered(LINES, &AgentLogs { until: None, items: vec![plain, failure], dropped: 0 }));
