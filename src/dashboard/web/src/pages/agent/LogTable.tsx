@@ -9,7 +9,7 @@ import classes from './LogsTab.module.css'
 function levelView(level: string) {
   if (level === 'warn') return { label: 'Warning', tone: 'warn', icon: IconAlertTriangleFilled } as const
   const label = capitalize(level)
-  return level === 'error' || level === 'fatal'
+  return level === 'error'
     ? ({ label, tone: 'bad', icon: IconAlertCircleFilled } as const)
     : ({ label, tone: 'off', icon: IconInfoCircle } as const)
 }
@@ -20,13 +20,12 @@ export const LogTable = ({ lines }: { lines: JoinedLine[] }) => (
       <tr>
         <th>Time</th>
         <th>Level</th>
-        <th>Component</th>
         <th>Message</th>
         <th className={table.number}>Repeats</th>
       </tr>
     </thead>
     <tbody>
-      {lines.map(({ seq, at, level, component, message, error, repeats, since }) => (
+      {lines.map(({ seq, at, level, message, repeats, since }) => (
         <tr key={seq}>
           <td className="quiet">
             <code>{clock(at, 'medium')}</code>
@@ -34,16 +33,8 @@ export const LogTable = ({ lines }: { lines: JoinedLine[] }) => (
           <td>
             <Status view={levelView(level)} />
           </td>
-          <td>
-            <code>{component}</code>
-          </td>
           <td className={classes.message}>
             <code>{message}</code>
-            {error && (
-              <p className="quiet">
-                <code>{error}</code>
-              </p>
-            )}
           </td>
           <td className={table.number}>
             {repeats > 1 && (

@@ -10,8 +10,6 @@ const lines = [
   at: `t${seq}`,
   level,
   message,
-  component: null,
-  error: null,
 }))
 
 it('joins equal lines at the place of the newest', () => {

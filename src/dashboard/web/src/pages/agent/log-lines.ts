@@ -2,7 +2,7 @@
 import type { LogLine } from '~/api/types'
 import { groupBy } from '~/domain/group-by'
 
-export const LEVELS = { All: undefined, Warnings: ['warn', 'error', 'fatal'], Errors: ['error', 'fatal'] }
+export const LEVELS = { All: undefined, Warnings: ['warn', 'error'], Errors: ['error'] }
 
 export interface JoinedLine extends LogLine {
   repeats: number
@@ -12,10 +12,9 @@ export interface JoinedLine extends LogLine {
 
 /** Returns the matching lines, newest first. Equal lines are joined at the place of the newest. */
 export function joined(lines: LogLine[], text: string, levels?: string[]): JoinedLine[] {
-  const wordsOf = ({ component, message, error }: LogLine) => [component, message, error].join('\n')
   const matching = lines.filter(
-    (line) => (levels?.includes(line.level) ?? true) && wordsOf(line).toLowerCase().includes(text.trim().toLowerCase()),
+    (line) => (levels?.includes(line.level) ?? true) && line.message.toLowerCase().includes(text.trim().toLowerCase()),
   )
-  const groups = groupBy(matching.toReversed(), (line) => `${line.level} ${wordsOf(line)}`)
+  const groups = groupBy(matching.toReversed(), (line) => `${line.level} ${line.message}`)
   return [...groups.values()].map((equal) => ({ ...equal[0]!, repeats: equal.length, since: equal.at(-1)!.at }))
 }
