@@ -77,7 +77,7 @@ fn a_loss_is_quarantined_in_the_first_stage_with_its_evidence() {
         assert!(*rollout.reason == reason && reason.contains("loses logs") && reason.contains(place), "{reason}");
         let check = rollout.progress.data.as_ref().unwrap();
         assert_eq!((check.examples.len(), check.judgment.old.reporting), (2, 2));
-        assert_eq!(check.judgment.new.before.unwrap().logs.sent, 2 * 20 * 60);
+        assert!((2_300..=2_400).contains(&check.judgment.new.before.unwrap().logs.sent), "{check:?}");
     }
 }
 

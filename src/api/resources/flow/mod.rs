@@ -4,7 +4,7 @@ mod agent;
 mod concerns;
 mod fleet;
 mod overview;
-mod values;
+pub(super) mod values;
 
 use ampora_live::flow::{Answer, Question};
 use ampora_raft::ids::NodeId;

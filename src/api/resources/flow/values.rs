@@ -15,7 +15,7 @@ pub(super) const HOUR_MS: u64 = 3_600_000;
 /// The step of series that come from the tracks of agents.
 pub(super) const MINUTE_SECONDS: u32 = 60;
 
-pub(super) fn signal_name(signal: ampora_flow::Signal) -> Signal {
+pub(crate) fn signal_name(signal: ampora_flow::Signal) -> Signal {
     match signal {
         ampora_flow::Signal::Traces => Signal::Traces,
         ampora_flow::Signal::Metrics => Signal::Metrics,
@@ -29,7 +29,7 @@ pub(super) fn rounded(value: f64) -> f64 {
 }
 
 /// Combines rates with the fill level of each signal's fullest queue.
-pub(super) fn signal_rates(
+pub(crate) fn signal_rates(
     rates: &PerSignal<ampora_flow::Rates>,
     queue_share: impl Fn(ampora_flow::Signal) -> Option<f64>,
 ) -> SignalRates {

@@ -1,11 +1,12 @@
 //! The API representation of the data gate's verdict, and of a declared drop.
 
 use ampora_base::timestamp::rfc3339;
-use ampora_flow::{Counts, Figures, Signal, Verdict};
+use ampora_flow::{Counts, Figures, PerSignal, Signal, Verdict};
 use ampora_raft::records::{DataCheck, ExpectedDrop};
 use ampora_rest::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
-use ampora_rest::flow::{self, Rates, SignalRates};
 use ampora_view::redact;
+
+use crate::resources::flow::values::{signal_name, signal_rates};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -23,11 +24,7 @@ pub(super) fn data_body(check: &DataCheck) -> RolloutData {
         },
         text: redact::text(&judgment.text).into_owned(),
         at: rfc3339(check.at),
-        signal: loss.map(|loss| match loss.signal {
-            Signal::Traces => flow::Signal::Traces,
-            Signal::Metrics => flow::Signal::Metrics,
-            Signal::Logs => flow::Signal::Logs,
-        }),
+        signal: loss.map(|loss| signal_name(loss.signal)),
         place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(redact::shared),
         new: DataSide { examples: check.examples.clone(), ..side_body(&judgment.new) },
         old: side_body(&judgment.old),
@@ -35,29 +32,20 @@ pub(super) fn data_body(check: &DataCheck) -> RolloutData {
 }
 
 fn side_body(figures: &Figures) -> DataSide {
-    let current = |signal: Signal| Rates {
-        queue_share: (figures.reporting > 0).then(|| figures.signals[signal].queue_percent as f64 / 100.0),
-        ..rates(figures.signals[signal].per_minute)
-    };
+    let per_second = |per_minute: Counts| per_minute.per_second(MINUTE_MS);
+    let current = PerSignal::from_fn(|signal| per_second(figures.signals[signal].per_minute));
+    let before = figures.before.map(|before| PerSignal::from_fn(|signal| per_second(before[signal])));
+    let queue_share =
+        |signal: Signal| (figures.reporting > 0).then(|| figures.signals[signal].queue_percent as f64 / 100.0);
     DataSide {
         agents: figures.agents,
         active: figures.reporting,
         losing: figures.losing,
         memory_bytes: Some(figures.memory_bytes).filter(|bytes| *bytes > 0),
-        signals: per_signal(current),
-        before: figures.before.map(|before| per_signal(|signal| rates(before[signal]))),
+        signals: signal_rates(&current, queue_share),
+        before: before.map(|before| signal_rates(&before, |_| None)),
         examples: Vec::new(),
     }
-}
-
-fn per_signal(rates: impl Fn(Signal) -> Rates) -> SignalRates {
-    let [traces, metrics, logs] = Signal::ALL.map(rates);
-    SignalRates { traces, metrics, logs }
-}
-
-fn rates(per_minute: Counts) -> Rates {
-    let [accepted, refused, filtered, sent, failed] = per_minute.per_second(MINUTE_MS).into_array();
-    Rates { accepted, refused, filtered, sent, failed, queue_share: None }
 }
 
 /// Returns the declared drop; `None` if the change is meant to drop nothing.
