@@ -108,7 +108,8 @@ impl Flow {
 
 /// Connects agents over one socket, and keeps the credentials that they are offered.
 async fn gateway(server: &Server, agents: &[u128], credentials: &Credentials) -> anyhow::Result<()> {
-    let (socket, _) = tokio_tungstenite::connect_async(server.agents.as_str()).await?;
+    let stream = tokio::net::TcpStream::connect(server.agents_address()?).await?;
+    let (socket, _) = tokio_tungstenite::client_async(server.agents.as_str(), stream).await?;
     let (mut sink, mut stream) = socket.split();
     let describing = async {
         for number in agents {

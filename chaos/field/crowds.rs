@@ -37,6 +37,7 @@ pub(crate) fn plan(slots: &[u64], agents: usize, rate: u32, role: &str, seed: u6
         resume: true,
         labels: vec![("role".to_owned(), role.to_owned())],
         seed,
+        own_metrics: None,
     })
 }
 

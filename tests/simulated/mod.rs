@@ -21,6 +21,7 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
         resume: false,
         labels: Vec::new(),
         seed: 1,
+        own_metrics: None,
     }
 }
 

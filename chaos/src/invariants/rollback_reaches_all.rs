@@ -29,7 +29,7 @@ impl Check {
             }
             (_, Some(Row::Rollout(rollout))) if rollout.state == RolloutState::RollingBack => {
                 self.awaited.entry(rollout.id).or_insert_with(|| {
-                    let holders = fleet.agents(None).filter(|agent| agent.runs(rollout.to.hash));
+                    let holders = fleet.agents(None).filter(|agent| agent.runs(&rollout.to));
                     holders.filter(|agent| is_connected(fleet, agent)).map(|agent| agent.uid).collect()
                 });
             }

@@ -96,7 +96,12 @@ async fn connect(handler: HoldingHandler, tasks: &Tasks) -> SendRequest<Full<Byt
     let acceptor = ConnectionAcceptor::new(LISTENER, None, &[]);
     let multiplexed_polls = SharedLimit::new(20, SHARE_PERCENT);
     let listener = OpampListener::new(handler, acceptor, &Config::default(), tasks);
-    let state = HttpState { slot: None, admission: AdmissionState::Undecided, limiter: MalformedLimiter::default() };
+    let state = HttpState {
+        slot: None,
+        export_place: None,
+        admission: AdmissionState::Undecided,
+        limiter: MalformedLimiter::default(),
+    };
     let connection = Arc::new(HttpConnection {
         shared: Arc::new(OpampListener { multiplexed_polls, ..listener }),
         source_address: [127, 0, 0, 1].into(),

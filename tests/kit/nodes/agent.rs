@@ -295,7 +295,7 @@ impl Agent {
         let is_for_this_agent = [previous_uid, self.uid].iter().any(|uid| message.instance_uid == uid.as_bytes()[..]);
         assert!(is_for_this_agent, "a message for another agent: {message:?}");
         self.restarts += usize::from(message.command.is_some());
-        self.settings.extend(message.connection_settings.clone());
+        self.settings.extend(message.connection_settings.as_deref().cloned());
         if let Some(offer) = &message.remote_config {
             let is_same = self.offers.last().is_some_and(|last| last.config_hash == offer.config_hash);
             if !(is_same && std::mem::take(&mut self.resent_full_state)) {

@@ -123,7 +123,7 @@ impl Operator {
         let (version, hash) = self.create_version(0, Quality::Good).await.context("no good version")?;
         self.propose_retrying(assign(version, Pace::AllAtOnce)).await;
         self.until(|fleet| {
-            let works = fleet.agents(None).filter(|agent| agent.runs(hash) && !agent.is_unhealthy());
+            let works = fleet.agents(None).filter(|agent| agent.running_hash() == Some(hash) && !agent.is_unhealthy());
             works.filter(|agent| fleet.session_valid(agent)).count() >= AGENTS
         })
         .await;
