@@ -16,7 +16,7 @@ use crate::capabilities::agent;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnTelemetry {
     /// Tells the credential from the other ones that the agent has had.
-    pub credential_tag: u32,
+    pub credential_tag: [u8; 4],
     /// Whether the agent is also asked for its log.
     pub has_logs: bool,
 }

@@ -14,7 +14,7 @@ pub struct TelemetryOffer {
     /// The URL below which the agent sends, at most [`crate::fleet::limits::TELEMETRY_URL_BYTES_MAX`] bytes.
     pub url: Arc<str>,
     /// Tells the offered credential from the other ones that the agent has had. It is not secret.
-    pub credential_tag: u32,
+    pub credential_tag: [u8; 4],
     /// Whether the agent is also asked for its own log.
     pub has_logs: bool,
 }

@@ -35,10 +35,10 @@ pub fn verify(fleet: &Fleet, token: &str) -> Option<InstanceUid> {
     (secrets::equal(&presented, &code(fleet, uid, None)) && fleet.agent_record(uid).is_some()).then_some(uid)
 }
 
-/// Returns a number that changes whenever the result of [`issue_for`] does, and that tells nothing about it.
-pub(crate) fn tag(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> u32 {
+/// Returns bytes that change whenever the result of [`issue_for`] does, and that tell nothing about it.
+pub(crate) fn tag(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> [u8; 4] {
     let digest = Sha256::digest(token.unwrap_or_else(|| enrollment_token(fleet, uid)));
-    u32::from_le_bytes(digest.first_chunk().copied().unwrap_or_default())
+    digest.first_chunk().copied().unwrap_or_default()
 }
 
 /// Overwrites every credential in an encoded message, wherever the agent has repeated it. The length stays the same, so

@@ -270,7 +270,7 @@ impl Agent {
         let condition = self.condition(now);
         let session = self.session.as_mut().unwrap();
         session.offered = Some(files.hash());
-        let offer = || Arc::new(TelemetryOffer { url: "http://node".into(), credential_tag: 0, has_logs: false });
+        let offer = || Arc::new(TelemetryOffer { url: "http://node".into(), credential_tag: [0; 4], has_logs: false });
         let sent_telemetry = self.collector.as_ref().map(|_| Some(offer()));
         let update = AgentUpdate { sent_hash: Some(files.hash()), sent_telemetry, ..AgentUpdate::default() };
         let before = session.reported.filter(|_| self.kind != Kind::WithoutStatus);

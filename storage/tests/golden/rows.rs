@@ -79,7 +79,7 @@ fn version() -> Arc<Version> {
 }
 
 pub(crate) fn telemetry_offer() -> Arc<TelemetryOffer> {
-    Arc::new(TelemetryOffer { url: "https://opamp.example".into(), credential_tag: 300, has_logs: true })
+    Arc::new(TelemetryOffer { url: "https://opamp.example".into(), credential_tag: [7; 4], has_logs: true })
 }
 
 fn group(pace: Pace, admission: Admission) -> Arc<Group> {

@@ -142,7 +142,7 @@ fn a_collector_does_not_start_without_an_extension_that_a_setting_names() {
         let text =
             VALID.replace("{nop: }", &receivers).replace("[nop]", "[otlp]") + "  telemetry: {metrics: {level: none}}";
         let rules: Vec<_> = findings(text.as_bytes()).into_iter().map(|finding| finding.rule).collect();
-        assert_eq!(rules, ["missing_extension"], "{text}");
+        assert_eq!(rules, ["missing_extension", "own_metrics"], "{text}");
         let mut command = Command::new(&collector);
         let process = Process::with_log(command.arg(format!("--config=yaml:{text}")), &folder.path().join("log"));
         assert!(!process.wait_for_exit().success() && process.log().contains(cause), "{}", process.log());

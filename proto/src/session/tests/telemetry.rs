@@ -2,7 +2,7 @@
 
 use super::*;
 
-const METRICS: OwnTelemetry = OwnTelemetry { credential_tag: 1, has_logs: false };
+const METRICS: OwnTelemetry = OwnTelemetry { credential_tag: [1; 4], has_logs: false };
 const WITH_LOGS: OwnTelemetry = OwnTelemetry { has_logs: true, ..METRICS };
 
 fn change(to: Option<OwnTelemetry>, kept_hash: Option<[u8; 32]>) -> Reply {

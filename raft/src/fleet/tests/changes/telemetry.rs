@@ -22,7 +22,7 @@ impl Log {
     }
 
     fn offer_telemetry(&mut self, version: Option<u8>, has_logs: bool) {
-        let offer = Arc::new(TelemetryOffer { url: "http://a".into(), credential_tag: 0, has_logs });
+        let offer = Arc::new(TelemetryOffer { url: "http://a".into(), credential_tag: [0; 4], has_logs });
         let sent_hash = version.map(hash);
         self.update(1, AgentUpdate { sent_hash, sent_telemetry: Some(Some(offer)), ..AgentUpdate::default() });
     }
