@@ -9,11 +9,11 @@ fn switch_on() -> PutGroup {
 }
 
 impl Log {
-    /// Returns a log in which slow start switches telemetry on. Only agent 1 can send it, and has been offered it.
+    /// Returns a log in which slow start switches telemetry on. Agent 1 has been offered it, and agent 2 cannot send it.
     fn switching() -> Self {
         let mut log = Self::settled();
-        let capabilities = Some(log.agent(1).capabilities | 0xc0);
-        log.update(1, AgentUpdate { capabilities, ..AgentUpdate::default() });
+        let capabilities = Some(!0xc0);
+        log.update(2, AgentUpdate { capabilities, ..AgentUpdate::default() });
         log.put(switch_on()).unwrap();
         assert!(log.step(OPEN));
         assert!(!log.agent(1).runs(&log.newest().to) && log.agent(2).runs(&log.newest().to));
