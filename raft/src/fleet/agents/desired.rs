@@ -145,18 +145,15 @@ impl Fleet {
 fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
     let settled = group.settled.as_ref().filter(|settled| agent.can_run(settled))?;
     let course = &agent.course;
-    // An agent that the group gave its first release has no other way back.
-    let has_only_its_trial = course.group.as_ref() == Some(&group.name)
-        && agent.trial().is_some_and(|it| {
-            it.way_back.is_none()
-                && fleet.is_given_up(it)
-                && course.release == Some(it.release)
-                && it.release != settled.id
-        });
+    // An agent that got its first release from a rollout has no other way back than that of the group.
+    let is_way_back = agent.trial().is_some_and(|trial| {
+        let from = || fleet.rollout_of(trial).filter(|it| it.group == group.name)?.from.as_ref();
+        trial.way_back.is_none() && fleet.is_given_up(trial) && from().is_some_and(|from| from.id == settled.id)
+    });
     let is_admitted = group.admission == Admission::All
         || course.is_native && course.group.as_ref() == Some(&group.name)
         || agent.is_unconfigured()
-        || has_only_its_trial;
+        || is_way_back;
     is_admitted.then_some(settled)
 }
 
