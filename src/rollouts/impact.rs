@@ -11,7 +11,7 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{InstanceUid, ReleaseId, RolloutId};
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::proposal::{Arrival, Edit};
-use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
+use ampora_raft::records::{AgentRecord, Course, Group, ReleaseRef};
 
 /// The maximum number of changed agents that an [`Impact`] lists. Its counts are always exact.
 const LISTED_MAX: usize = 1_000;
@@ -37,8 +37,8 @@ pub struct AgentImpact {
 impl AgentImpact {
     /// Compares an agent of `after` with the same agent in `before`, where its labels may differ.
     pub fn of(before: &Fleet, after: &Fleet, agent: &AgentRecord) -> Self {
-        let old = before.agent(agent.uid).map(|agent| before.desired(agent)).unwrap_or_default();
-        let new = after.desired(agent);
+        let old = before.agent(agent.uid).map(|agent| desired_on_return(before, agent)).unwrap_or_default();
+        let new = desired_on_return(after, agent);
         let [from_group, to_group] = [&old, &new].map(|it| it.group.as_ref().map(|group| Arc::clone(&group.name)));
         let is_counted =
             agent.accepts_config() && !(mutants::is_active(Mutant::MovesNotAnnounced) && from_group != to_group);
@@ -49,7 +49,7 @@ impl AgentImpact {
             new.version.clone().filter(|release| is_counted && old_hash != Some(release.hash) && !has(release));
         let was_coming = coming(before, &old, agent).map(|(id, _)| id);
         let later = coming(after, &new, agent)
-            .filter(|(id, release)| is_counted && was_coming != Some(*id) && (at_once.is_some() || !has(release)));
+            .filter(|(id, release)| is_counted && was_coming != Some(*id) && (new.version.is_some() || !has(release)));
         let is_managed = |it: &Desired| it.group.as_ref().is_some_and(|group| group.assigned.is_some());
         Self {
             from_group,
@@ -64,6 +64,15 @@ impl AgentImpact {
     pub fn release(&self) -> Option<&ReleaseRef> {
         self.later.as_ref().or(self.at_once.as_ref())
     }
+}
+
+/// Returns what an agent should run. One that has been away since a restore is taken to run what the backup recorded.
+fn desired_on_return(fleet: &Fleet, agent: &AgentRecord) -> Desired {
+    if !agent.course.is_unverified {
+        return fleet.desired(agent);
+    }
+    let course = Arc::new(Course { is_unverified: false, ..(*agent.course).clone() });
+    fleet.desired(&AgentRecord { course, ..agent.clone() })
 }
 
 /// Returns the rollout that has yet to reach an agent, and its release.
