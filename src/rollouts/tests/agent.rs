@@ -128,6 +128,10 @@ impl Agent {
         self.offers.last().map(|(_, files)| *files)
     }
 
+    pub(super) fn has_had(&self, files: Files) -> bool {
+        self.offers.iter().any(|(_, offered)| *offered == files)
+    }
+
     /// Returns `true` if it is connected and sends messages.
     pub(super) fn is_present(&self) -> bool {
         self.session.as_ref().is_some_and(|session| !session.is_stale)
@@ -158,7 +162,14 @@ impl Agent {
             (_, None | Some(Flaw::StartsAt(_))) => (ConfigStatus::Applied, false),
         };
         let reports_health = matches!(self.kind, Kind::Supervisor | Kind::Pod);
-        Condition { files: self.files(), status, is_unhealthy: reports_health && (is_down || self.is_sick) }
+        // The server takes the last offer that it knows of as the status of an agent that reports none.
+        let sent =
+            self.session.as_ref().filter(|_| self.kind == Kind::WithoutStatus).map(|it| it.offered.map(Files::of));
+        Condition {
+            files: sent.unwrap_or(self.files()),
+            status,
+            is_unhealthy: reports_health && (is_down || self.is_sick),
+        }
     }
 
     /// Returns the report that takes the log from one condition to another; the full state if there is no earlier one.
@@ -259,9 +270,9 @@ impl Agent {
 
     pub(super) fn receive(&mut self, files: Files, now: u64) {
         self.offers.push((now, files));
+        self.session.as_mut().unwrap().offered = Some(files.hash());
         let condition = self.condition(now);
         let session = self.session.as_mut().unwrap();
-        session.offered = Some(files.hash());
         let update = AgentUpdate { sent_hash: Some(files.hash()), ..AgentUpdate::default() };
         let before = session.reported.filter(|_| self.kind != Kind::WithoutStatus);
         session.reports.push_back((now + self.lag, update, before.unwrap_or(condition)));

@@ -233,11 +233,8 @@ fn perform(world: &mut World, backup: &mut World, action: &Action) {
     }
 }
 
-/// Ends the troubles of the agents, and gives every group with members a good release.
+/// Gives every group with members a good release.
 fn complete(world: &mut World, plan: Plan) {
-    world.referee.note(world.now, "the troubles end");
-    world.set_sick(living(world), false);
-    world.connect(living(world));
     let group_of =
         |world: &World, index: usize| world.fleet.group_of(world.fleet.agent(world.agents[index].uid)?).cloned();
     let mut groups: Vec<_> =
@@ -272,6 +269,14 @@ fn play(case: &Case) {
         perform(&mut world, &mut backup, action);
         world.run(*seconds);
     }
+    world.referee.note(world.now, "the troubles end");
+    world.set_sick(living(&world), false);
+    world.connect(living(&world));
+    world.run(10);
+    // A restore leaves agents with whatever they run.
+    if !case.actions.iter().any(|(action, _)| matches!(action, Action::Restore)) {
+        world.referee.check_results(&world.fleet, &world.agents);
+    }
     complete(&mut world, case.last_plan);
 }
 
@@ -293,6 +298,7 @@ proptest! {
 #[ignore = "a mutant affects every test in the process"]
 fn every_mutant_breaks_its_promise() {
     use ampora_raft::mutants::{self, Mutant};
+    use proptest::strategy::ValueTree;
 
     use super::referee::{ANNOUNCED, PLANNED, PROVEN, QUARANTINED, RESTORED};
 
@@ -305,12 +311,12 @@ fn every_mutant_breaks_its_promise() {
         (Mutant::CanariesNotReplaced, COMPLETED),
     ] {
         mutants::activate(mutant);
-        let mut runner = proptest::test_runner::TestRunner::new(Config { max_shrink_iters: 0, ..config(1_000) });
-        let result = runner.run(&case(), |case| {
-            play(&case);
-            Ok(())
+        let mut runner = proptest::test_runner::TestRunner::new(config(0));
+        let is_caught = (0..300).any(|_| {
+            let case = case().new_tree(&mut runner).unwrap().current();
+            let panic = std::panic::catch_unwind(|| play(&case)).err();
+            panic.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|message| message.contains(rule)))
         });
-        let message = result.err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(message.contains(rule), "{mutant} must break the rule that {rule}: {message}");
+        assert!(is_caught, "{mutant} must break the rule that {rule}");
     }
 }

@@ -40,8 +40,12 @@ struct Account {
     announced: BTreeSet<Files>,
     /// Whether it may return to earlier files, because it had trouble or a gate has stopped its release.
     may_return: bool,
+    /// The files with which it has failed or been unhealthy.
+    troubled_by: BTreeSet<Files>,
     /// The latest rollout of its group at its last offer, unless it had had those files before.
     offered_by: Option<RolloutId>,
+    /// The value of `offered_by` before the last offer, if that offer was a return to earlier files.
+    returns_from: Option<RolloutId>,
     /// The quarantined files, each with the groups in which `lift` frees it.
     barred: BTreeMap<Files, BTreeSet<Arc<str>>>,
     /// Quarantined files that a restore has forgotten. They are barred until an operator acts.
@@ -89,7 +93,9 @@ impl Referee {
         if agent.known.is_unhealthy && agent.known.status != ConfigStatus::Applying
             || agent.known.status == ConfigStatus::Failed
         {
-            self.accounts.entry(agent.uid).or_default().may_return = true;
+            let account = self.accounts.entry(agent.uid).or_default();
+            account.may_return = true;
+            account.troubled_by.extend(agent.known.files);
         }
     }
 
@@ -123,6 +129,13 @@ impl Referee {
         self.moved.clear();
     }
 
+    /// Notes that a change is about to overtake the offers that have not reached the log. It may take them back.
+    pub(super) fn overtake(&mut self, agents: &[Agent]) {
+        for agent in agents.iter().filter(|agent| agent.known.files != agent.files()) {
+            self.accounts.entry(agent.uid).or_default().may_return = true;
+        }
+    }
+
     pub(super) fn restored(&mut self, now: u64, backup: &Self) {
         self.note(now, "a backup is restored");
         for (uid, account) in &mut self.accounts {
@@ -137,7 +150,7 @@ impl Referee {
         let (who, group) = (name(agent.uid), group_of(fleet, agent));
         self.note(now, format_args!("{who} in {:?} is offered {offer:?}", group.map(|group| &group.name)));
         let (account, current) = (&self.accounts[&agent.uid], agent.files());
-        let has_had_it = agent.offers.iter().any(|(_, files)| *files == offer);
+        let has_had_it = agent.has_had(offer);
         let is_settled = group.and_then(|group| group.settled.as_ref()).is_some_and(|it| files(it) == offer);
         // As far as the log knows, an agent whose last offer is still on its way has the files before that.
         let is_no_change = current == Some(offer) || agent.known.files == Some(offer);
@@ -158,6 +171,7 @@ impl Referee {
             }
             account.may_return = false;
         }
+        account.returns_from = account.offered_by.filter(|_| has_had_it);
         account.offered_by = group.and_then(|group| group.rollout).filter(|_| !has_had_it);
     }
 
@@ -184,14 +198,45 @@ impl Referee {
                 }
             }
         } else if rollout.state == RolloutState::RolledBack {
-            for agent in agents.iter().filter(|agent| agent.is_present() && agent.known.files == Some(release)) {
-                let is_from_rollout = self.accounts[&agent.uid].offered_by == Some(rollout.id);
-                let is_still_meant = releases_of(group_of(fleet, agent).filter(|it| it.name != *group))
-                    .chain(rollout.from.iter().map(files))
-                    .any(|it| it == release);
-                if is_from_rollout && !is_still_meant {
+            for agent in agents.iter().filter(|agent| agent.is_present()) {
+                self.check_restored(fleet, agent, rollout);
+                let is_returning = self.accounts[&agent.uid].returns_from == Some(rollout.id) && is_member(&agent);
+                if is_returning && agent.known.status != ConfigStatus::Applied && agent.known.files != Some(release) {
                     self.fail(RESTORED, &name(agent.uid));
                 }
+            }
+        }
+    }
+
+    fn check_restored(&self, fleet: &Fleet, agent: &Agent, rollout: &Rollout) {
+        let release = files(&rollout.to);
+        if agent.known.files == Some(release) && self.accounts[&agent.uid].offered_by == Some(rollout.id) {
+            let of_other_group = releases_of(group_of(fleet, agent).filter(|it| it.name != rollout.group));
+            let settled = fleet.group(&rollout.group).and_then(|group| group.settled.as_ref());
+            if !of_other_group.chain(rollout.from.iter().chain(settled).map(files)).any(|it| it == release) {
+                self.fail(RESTORED, &name(agent.uid));
+            }
+        }
+    }
+
+    /// Checks that the results of ended rollouts hold for the agents that were away at the time, too.
+    pub(super) fn check_results(&self, fleet: &Fleet, agents: &[Agent]) {
+        for agent in agents.iter().filter(|agent| agent.is_present()) {
+            let account = &self.accounts[&agent.uid];
+            let giver = account.offered_by.and_then(|id| fleet.rollout(id));
+            // An agent that left cleanly and has no way back does not count as stranded.
+            let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(|from| agent.has_had(files(from))));
+            if let Some(giver) = giver.filter(|giver| giver.state == RolloutState::RolledBack) {
+                self.check_restored(fleet, agent, giver);
+            }
+            let group = group_of(fleet, agent).filter(|group| group.settled.is_some());
+            let latest = group.and_then(|group| fleet.rollout(group.rollout?));
+            if let Some(release) = latest.filter(|it| it.state == RolloutState::Succeeded).map(|it| files(&it.to))
+                && agent.files() != Some(release)
+                && !account.troubled_by.contains(&release)
+                && !account.barred.contains_key(&release)
+            {
+                self.fail(COMPLETED, &name(agent.uid));
             }
         }
     }

@@ -158,6 +158,15 @@ fn a_restored_rollout_is_paused() {
 }
 
 #[test]
+fn the_effect_counts_agents_that_have_been_away_since_a_restore() {
+    let mut world = prod(0, 3);
+    world.disconnect([0], ReleaseReason::Lost);
+    world.restore(&world.clone());
+    let impact = world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    assert_eq!((impact.changed, impact.offline), (2, 1));
+}
+
+#[test]
 fn after_a_restore_agents_keep_a_newer_version_until_an_operator_starts_a_rollout() {
     let mut world = prod(0, 6);
     let backup = world.clone();
