@@ -148,7 +148,8 @@ fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) ->
     // An agent that got its first release from a rollout has no other way back than that of the group.
     let is_way_back = agent.trial().is_some_and(|trial| {
         let from = || fleet.rollout_of(trial).filter(|it| it.group == group.name)?.from.as_ref();
-        trial.way_back.is_none() && fleet.is_given_up(trial) && from().is_some_and(|from| from.id == settled.id)
+        let is_stranded = trial.way_back.is_none() && trial.release != settled.id && fleet.is_given_up(trial);
+        is_stranded && from().is_some_and(|from| from.id == settled.id)
     });
     let is_admitted = group.admission == Admission::All
         || course.is_native && course.group.as_ref() == Some(&group.name)
