@@ -63,6 +63,8 @@ pub struct Rollout {
     pub held_until: Option<WallTime>,
     /// The opened stages. The last one is the current stage. Slow start merges its closed batches into the first.
     pub stages: Vec<OpenedStage>,
+    /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in `advance`.
+    pub current_stage: i8,
     /// Fleet time at which the release became the group's settled one. A rollback clears it.
     pub settled_at: Option<FleetTime>,
     /// The latest census.

@@ -309,6 +309,7 @@ fn new_rollout(
         offering_since: cx.fleet_time,
         held_until,
         stages: Vec::new(),
+        current_stage: -1,
         settled_at: None,
         progress: Progress::default(),
     }

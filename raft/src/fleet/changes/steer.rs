@@ -115,7 +115,7 @@ impl Fleet {
             return Err(Rejection::GateExceeded(rollout.id));
         } else if rollout.state == RolloutState::Paused {
             return Err(Rejection::RolloutPaused(rollout.id));
-        } else if seen.is_some_and(|stage| usize::try_from(stage).ok() != rollout.stages.len().checked_sub(1)) {
+        } else if seen.is_some_and(|stage| stage != rollout.current_stage) {
             return Ok(());
         } else if rollout.settled_at.is_some() {
             return Err(Rejection::RolloutSettled(rollout.id));

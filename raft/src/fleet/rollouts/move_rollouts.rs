@@ -231,6 +231,7 @@ fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
     }
     let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
     rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
+    rollout.current_stage = rollout.current_stage.saturating_add(1);
     rollout.offering_since = cx.fleet_time;
 }
 

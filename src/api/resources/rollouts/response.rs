@@ -47,7 +47,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         plan: plan_name(&record.plan),
         reason: Some(reason).filter(|reason| !reason.is_empty()),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
-        stage: record.stages.len().checked_sub(1),
+        stage: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),
         on_gate: plan.map(|plan| on_gate_body(plan.on_gate)),
         gate: record.gate.map(|gate| gate.as_str().into()),

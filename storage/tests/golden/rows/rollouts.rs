@@ -107,6 +107,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
     let obstacles = [Obstacle::NoAgent, Obstacle::NoWorkingAgent, Obstacle::Outnumbered, Obstacle::GateAtRisk];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
     STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
+        current_stage: 1,
         id: ROLLOUT,
         continues: RolloutId(299),
         continued_by: Some(RolloutId(301)),
