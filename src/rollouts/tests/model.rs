@@ -1,5 +1,6 @@
 //! Applies random actions of operators and behaviors of agents, while the referee watches. At the end, every group must
 //! complete the rollout of a good release.
+#![expect(clippy::wildcard_enum_match_arm, reason = "an action is either a change, or handled by `perform`")]
 
 use ampora_raft::proposal::{Assign, Change, DeleteConfiguration, PutGroup};
 use ampora_raft::records::Stage;
@@ -312,7 +313,7 @@ fn every_mutant_breaks_its_promise() {
     ] {
         mutants::activate(mutant);
         let mut runner = proptest::test_runner::TestRunner::new(config(0));
-        let is_caught = (0..300).any(|_| {
+        let is_caught = (0..1_000).any(|_| {
             let case = case().new_tree(&mut runner).unwrap().current();
             let panic = std::panic::catch_unwind(|| play(&case)).err();
             panic.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|message| message.contains(rule)))

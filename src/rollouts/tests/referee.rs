@@ -143,6 +143,9 @@ impl Referee {
             account.forgotten.extend(std::mem::replace(&mut account.barred, earlier.barred).into_keys());
             account.announced.extend(earlier.announced);
             account.may_return |= earlier.may_return;
+            // No rollout answers for an offer that the backup does not know.
+            account.offered_by.take_if(|id| Some(*id) != earlier.offered_by);
+            account.returns_from = None;
         }
     }
 
