@@ -134,7 +134,7 @@ nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),colle
 	tests/interop/build.sh collector-common
 	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
-	cargo test -p ampora-rollouts --locked --features mutants -- --ignored every_mutant
+	cargo test -p ampora-rollouts --locked --features mutants every_mutant
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)

@@ -9,7 +9,7 @@ use ampora_base::net::limits::Consumer;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
-use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_raft::ids::{Fence, InstanceUid, RolloutId};
 use ampora_raft::records::{Description, Transport};
 use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
@@ -51,6 +51,8 @@ pub struct ConnectionState {
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.
     pub pending_description: Option<Arc<Description>>,
+    /// The last rollout for which the session has forgotten an earlier failure; 0 if there was none.
+    pub retried_for: RolloutId,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub record_is_foreign: bool,
     /// The agent's latest transport.
@@ -124,6 +126,7 @@ impl Agent {
                 token: None,
                 client: None,
                 pending_description: None,
+                retried_for: RolloutId::default(),
                 record_is_foreign: false,
                 transport,
                 conflict: None,

@@ -57,10 +57,14 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
         None if record.is_described() => fleet.desired(record),
         None => return false,
     };
-    // A rollout tries files again that have failed on the agent in an earlier one.
-    let is_new_attempt =
-        matches!(basis, Basis::Rollout(_)) && !has_failed && record.trial().is_some_and(|it| fleet.is_given_up(it));
-    if let Some(release) = version.as_ref().filter(|it| is_new_attempt && record.config.failed_hash == Some(it.hash)) {
+    // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
+    // shows the old failure until the new offer is in the log.
+    if let (Basis::Rollout(id), Some(release)) = (basis, &version)
+        && !has_failed
+        && record.config.failed_hash == Some(release.hash)
+        && record.trial().is_some_and(|trial| fleet.is_given_up(trial))
+        && std::mem::replace(&mut state.retried_for, id) != id
+    {
         state.session.forget_failure(release.hash.0);
     }
     let desired = version.map(|version| version.hash.0);

@@ -278,7 +278,11 @@ impl Backend for NodeBackend {
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             let waited = self.consensus().read_barrier().await;
-            waited.map(|_index| ()).map_err(|error| self.explain_error(error))
+            waited.map(|_index| ()).map_err(|error| {
+                // A change meets the barrier first, and must get the same explanation as a proposal without a quorum.
+                let lacks_quorum = matches!(error, ProposeError::Unavailable(_)) && !self.consensus().status().quorum;
+                self.explain_error(if lacks_quorum { ProposeError::not_leader(None) } else { error })
+            })
         }
         .boxed()
     }

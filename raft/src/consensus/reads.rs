@@ -72,7 +72,7 @@ impl Consensus {
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::not_leader(forward.leader_id.map(NodeId)))
             }
-            Ok(Err(RaftError::APIError(error))) => Err(ProposeError::Unavailable(error.to_string())),
+            Ok(Err(RaftError::APIError(_no_quorum))) => Err(timeout_error()),
             Ok(Err(RaftError::Fatal(_))) => Err(ProposeError::Stopped),
             Err(_elapsed) => Err(timeout_error()),
         }

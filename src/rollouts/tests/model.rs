@@ -294,9 +294,9 @@ proptest! {
     }
 }
 
+/// A mutant affects every test in the process, so this test must run alone.
 #[cfg(feature = "mutants")]
 #[test]
-#[ignore = "a mutant affects every test in the process"]
 fn every_mutant_breaks_its_promise() {
     use ampora_raft::mutants::{self, Mutant};
     use proptest::strategy::ValueTree;

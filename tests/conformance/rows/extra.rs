@@ -76,6 +76,8 @@ fn heartbeats_write_nothing() {
 fn the_last_of_several_quick_reports_is_stored() {
     let server = crate::server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
+    // Bad health that begins three times after the offer would be a failure.
+    agent.send_part(|message| message.health = Some(messages::health(false, "earlier report")));
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
     agent.apply_offer();
     for round in 0..5 {
@@ -87,7 +89,7 @@ fn the_last_of_several_quick_reports_is_stored() {
         }
         agent.next();
         agent.next();
-        let healthy = round % 2 == 1;
+        let healthy = round % 2 == 0;
         agent.send_part(|message| message.health = Some(messages::health(healthy, "later report")));
         let view = server.wait_for_agent("the later report", agent.uid, |agent| agent["health"]["healthy"] == healthy);
         assert_eq!(view["config"]["status"], "applied", "round {round}");

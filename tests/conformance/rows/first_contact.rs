@@ -132,8 +132,10 @@ fn a_cloned_agent_is_asked_for_its_full_state() {
     clone.hello();
     clone.wait_for_session();
     assert_eq!(first.sequence, clone.sequence, "both start with the same numbers");
-    let reply = first.send_heartbeat();
-    assert!(messages::requests_full_state(&reply), "{reply:?}");
+    // Its messages count only once its socket has answered a ping.
+    ampora_test_kit::eventually("a request for the full state", || {
+        messages::requests_full_state(&first.send_heartbeat())
+    });
     assert_eq!(first.offers_seen, 1, "no configuration of its clone");
     first.hello();
     first.wait_for_session();

@@ -13,7 +13,7 @@ use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, Trial};
+use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, Trial};
 use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
@@ -59,8 +59,9 @@ impl Fleet {
         let was_unhealthy = before.is_unhealthy();
         if let Some((release, basis)) = offer {
             let is_new = self.note_offer(now, agent, (release, basis), was_unhealthy);
-            // An earlier failure of the same files must not keep this offer from being repeated.
-            if is_new && update.config.is_none() && agent.config.failed_hash == update.sent_hash {
+            // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
+            let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
+            if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
                 (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
             }
         }

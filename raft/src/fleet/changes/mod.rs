@@ -20,7 +20,7 @@ pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 
 use self::roll_out::Intent;
-use super::audit::Json;
+use super::audit::{AuditedChange, Json};
 use super::context::{Context, check_length};
 use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX};
 use super::{Fleet, limit_reached};
@@ -68,14 +68,18 @@ impl Fleet {
         let mut session = Session { change, before, intents: BTreeMap::new(), arrivals: arrivals.collect() };
         self.check_invited(change, &edits)?;
         self.note_renames(&mut session, &edits);
+        let mut audited = Vec::new();
         for edit in &edits {
             self.edit(cx, &mut session, edit)?;
-            self.append_audit_record(cx);
+            audited.extend(cx.take_change().map(|(_, change)| change));
         }
         if self.groups.len() > GROUPS_MAX {
             return Err(limit_reached("groups", GROUPS_MAX));
         }
         self.roll_out(cx, &mut session)?;
+        for change in audited {
+            self.audit_edit(cx, before, change);
+        }
         let is_effective = !self.changed_groups(before).is_empty() || !self.changed_configurations(before).is_empty();
         if is_effective {
             self.meta_mut().last_change = cx.index;
@@ -95,6 +99,21 @@ impl Fleet {
             cx.audit("rollout.replace", &groups(), Json::Null, Json::object([("replaces", replaced)]));
         }
         Ok(self.summarize(before, &edits))
+    }
+
+    /// Appends the audit record of an edit. A group appears as the whole change leaves it, with the rollout that it got.
+    fn audit_edit(&mut self, cx: &mut Context<'_>, before: &Self, change: AuditedChange) {
+        let AuditedChange { action, target, before: old, mut after } = change;
+        if let (Some(group), Json::Object(fields)) = (self.groups.get(&target), &mut after)
+            && fields.contains_key("assignment")
+            && let Json::Object(current) = Json::from(&**group)
+        {
+            fields.extend(current);
+            let started = group.rollout.filter(|id| before.rollout(*id).is_none());
+            fields.extend(started.map(|id| ("rollout", Json::text(id))));
+        }
+        cx.audit(action, &target, old, after);
+        self.append_audit_record(cx);
     }
 
     fn edit(&mut self, cx: &mut Context<'_>, session: &mut Session<'_>, edit: &Edit) -> Result<(), Rejection> {

@@ -38,7 +38,7 @@ async fn record_includes_all_hashed_fields() {
         panic!("{items:?}");
     };
     let group = |priority, revision: &Value| {
-        json!({"assignment": null, "pace": "slow-start", "priority": priority, "revision": revision,
+        json!({"assignment": null, "pace": "slow-start", "plan": null, "priority": priority, "revision": revision,
             "selector": "env=prod"})
     };
     let expected = json!({

@@ -81,7 +81,8 @@ fn register_schema(schemas: &mut Schemas, describe: DescribeType, is_response: b
     }
     for (name, schema) in named {
         let mut schema = json!(schema);
-        if is_response {
+        // A type that refuses unknown fields belongs to a request, and keeps its optional fields in a response.
+        if is_response && schema["additionalProperties"] != false {
             mark_nullable_as_required(&mut schema);
         }
         schemas.insert(name, schema);

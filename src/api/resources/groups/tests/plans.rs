@@ -73,7 +73,8 @@ async fn cancel_keeps_the_variables_that_were_changed_since() {
     assert_eq!(effect["starts"], json!([]));
     assert!(effect["notes"].to_string().contains("no agent of prod gets the new gateway"), "{effect}");
     app.write(Method::POST, &format!("/rollouts/{id}/cancel")).send().await.ok(200);
-    assert_eq!(app.get("/groups/prod").await.ok(200)["variables"], variables);
+    let group = app.request(Method::GET, "/api/v1/groups/prod").role("operator").send().await;
+    assert_eq!(group.ok(200)["variables"], variables);
 }
 
 #[tokio::test]
