@@ -142,6 +142,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
     ];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
     STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
+        current_stage: 1,
         id: ROLLOUT,
         continues: RolloutId(299),
         continued_by: Some(RolloutId(301)),
