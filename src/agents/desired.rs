@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::fleet::{Basis, Desired, Fleet};
-use ampora_raft::records::{AgentRecord, AgentUpdate};
+use ampora_raft::records::{Admission, AgentRecord, AgentUpdate};
 
 use super::agent::{Agent, ConnectionState};
 use super::convert::{self, LargeParts};
@@ -52,6 +52,11 @@ pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord,
     let Desired { version, basis, has_failed, .. } = match &state.pending_description {
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
+            // An agent that the backup lacks may run a newer release, which only the commit of its report can tell.
+            let is_restored = fleet.group_of(&updated_record).is_some_and(|it| it.admission == Admission::Restored);
+            if is_restored && !record.is_described() {
+                return false;
+            }
             fleet.note_own_move(record, &mut updated_record);
             fleet.desired(&updated_record)
         }

@@ -272,7 +272,10 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
             || Some(report.hash.as_slice()).filter(|hash| !hash.is_empty())
                 != config.reported_hash.as_deref().filter(|hash| !hash.is_empty())
     });
+    // After a restore, an agent is offered nothing until the log has its report, even if the backup has the same.
+    let verifies = record.course.is_unverified && (update.description.is_some() || update.config.is_some());
     if status_differs
+        || verifies
         || is_new_failure(update, record)
         || recovers_after_offer(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())

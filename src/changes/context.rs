@@ -48,6 +48,8 @@ pub struct ChangeContext<'a> {
     pub wall_time: WallTime,
     /// Whether the caller may not know secrets. The result then depends on none, and must not be proposed.
     pub hides_secrets: bool,
+    /// Whether the caller may have written any stored version, as an invited cluster may.
+    pub chooses_versions: bool,
 }
 
 impl ChangeContext<'_> {

@@ -123,7 +123,8 @@ impl<'a> Renderer<'a> {
             (variables, found.template)
         } else if !self.context.hides_secrets {
             (variables, hash_files(self.fleet, &files))
-        } else if !self.new_files.contains_key(&found.template)
+        } else if !self.context.chooses_versions
+            && !self.new_files.contains_key(&found.template)
             && let Ok(real) = variables::render(&template, stored)
         {
             // The viewer has chosen neither the text nor the values, so the real hash confirms no guess.

@@ -180,7 +180,7 @@ impl Census {
                 let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && failure.is_none();
                 let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
                 self.coverage.add_uncovered(stages, rollout.to.hash, agent, is_ready);
-                self.coverage.note_guest(guest_token.is_some());
+                self.coverage.rank_last(guest_token.is_some(), fleet.way_back_of(agent).is_some());
             }
             if trial.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };

@@ -19,6 +19,8 @@ pub struct UncoveredAgent {
     pub(crate) is_healthy: bool,
     /// Whether it is a guest of the group; see [`crate::census`].
     pub(crate) is_guest: bool,
+    /// Whether it could return to an earlier release.
+    has_way_back: bool,
     pub(crate) first_seen: WallTime,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
@@ -48,6 +50,7 @@ impl Coverage {
             is_connected,
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
+            has_way_back: false,
             first_seen: record.first_seen,
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
@@ -57,10 +60,10 @@ impl Coverage {
         });
     }
 
-    /// Notes whether the uncovered member that was added last is a guest.
-    pub(crate) fn note_guest(&mut self, is_guest: bool) {
+    /// Notes whether the uncovered member that was added last is a guest, and whether it has a way back.
+    pub(crate) fn rank_last(&mut self, is_guest: bool, has_way_back: bool) {
         if let Some(last) = self.uncovered.last_mut() {
-            last.is_guest = is_guest;
+            (last.is_guest, last.has_way_back) = (is_guest, has_way_back);
         }
     }
 
@@ -90,12 +93,12 @@ impl Coverage {
         self.uncovered.iter().map(|it| u32::from(it.is_connected && it.is_healthy && !it.is_guest)).sum()
     }
 
-    /// Returns up to `count` uncovered members that are connected and eligible, by placement. Guests and unhealthy agents
-    /// come last.
+    /// Returns up to `count` uncovered members that are connected and eligible, by placement. Agents without a way
+    /// back, guests and unhealthy agents come last.
     pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
         let mut agents: Vec<_> =
             self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
-        agents.sort_unstable_by_key(|agent| (!agent.is_healthy, agent.is_guest, agent.placement));
+        agents.sort_unstable_by_key(|agent| (!agent.is_healthy, agent.is_guest, !agent.has_way_back, agent.placement));
         agents.iter().take(count as usize).map(|agent| agent.uid).collect()
     }
 
@@ -152,6 +155,7 @@ mod tests {
                 is_connected: true,
                 is_healthy: true,
                 is_guest: false,
+                has_way_back: true,
                 first_seen: WallTime::ZERO,
                 placement: at * percent,
                 matches_stage: [false; STAGES_MAX],

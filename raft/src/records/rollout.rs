@@ -42,6 +42,8 @@ pub struct Rollout {
     pub ways_back: Vec<ReleaseId>,
     /// The actor that started it.
     pub started_by: Arc<str>,
+    /// The invited cluster that started the rollout; `None` for a local one.
+    pub cluster: Option<Arc<str>>,
     /// Wall time of the start.
     pub started_at: WallTime,
     /// The state.

@@ -25,6 +25,7 @@ impl Api {
             fleet_time: now.fleet_time,
             wall_time: now.wall_time,
             hides_secrets: false,
+            chooses_versions: false,
         }
     }
 

@@ -83,7 +83,11 @@ pub(crate) async fn run_change<P: Plannable>(
 ) -> Result<Ran<P::Report>, Problem> {
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     if is_dry_run {
-        let (planned, report) = request.plan(&context(), &api.backend.view()).await?;
+        // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
+        let (local, is_foreign) = (context(), write.calling_cluster.is_some());
+        let context =
+            ChangeContext { hides_secrets: local.hides_secrets || is_foreign, chooses_versions: is_foreign, ..local };
+        let (planned, report) = request.plan(&context, &api.backend.view()).await?;
         return Ok(Ran::Tried(Box::new(planned), report));
     }
     if let Some(earlier) = replay(write, &api.backend.view())? {

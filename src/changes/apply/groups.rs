@@ -44,10 +44,22 @@ impl Planner<'_> {
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
+            let (change, under_way) = (&self.request.change, fleet.open_rollout(&name).filter(|it| it.is_under_way()));
+            let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
             if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
-            } else if stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
-                self.result.unchanged += 1;
+            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
+                // An emergency in one group must not hurry the scheduled rollouts of all others.
+                match under_way.filter(|open| change.now.is_some() && open.staged_plan().is_some()).map(|open| open.id)
+                {
+                    Some(id) => {
+                        let reason = format!(
+                            "it is unchanged, so rollout {id} keeps its plan; add `--replaces {id}` to hurry it"
+                        );
+                        self.result.skipped.push(SkippedGroup { group, reason });
+                    }
+                    None => self.result.unchanged += 1,
+                }
             } else if let Some(reason) = self.foreign_rollout(&name) {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
@@ -62,7 +74,7 @@ impl Planner<'_> {
     pub(super) fn foreign_rollout(&self, group: &str) -> Option<String> {
         let fleet = &self.before.fleet;
         let open = fleet.open_rollout(group).filter(|open| open.is_active())?;
-        let (id, cluster) = (open.id, fleet.controlling_cluster(open.id)?);
+        let (id, cluster) = (open.id, open.cluster.as_ref()?);
         (!self.request.change.replaces.contains(&id))
             .then(|| format!("cluster {cluster} runs rollout {id} in it; wait for its end, or add `--replaces {id}`"))
     }

@@ -90,7 +90,7 @@ impl Bodies {
     /// Whether a body is stored. It is not read, so it may be damaged.
     pub fn contains(&self, hash: BodyHash) -> bool {
         let is_packed = self.packs.lock().contains(hash);
-        is_packed || self.files.path(hash).exists()
+        is_packed || self.files.path(hash).try_exists().is_ok_and(|exists| exists)
     }
 
     /// Returns a body, or `None` if it is missing or its content does not match its hash.

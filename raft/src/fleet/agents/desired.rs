@@ -144,6 +144,10 @@ impl Fleet {
 /// Returns the settled release of a group, unless the member must wait for a rollout or cannot run the release.
 fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
     let settled = group.settled.as_ref().filter(|settled| agent.can_run(settled))?;
+    // The bridge may have collectors that are newer than the backup.
+    if group.admission == Admission::Restored && is_restarted_bridge(agent) {
+        return None;
+    }
     let course = &agent.course;
     // An agent that got its first release from a rollout has no other way back than that of the group.
     let is_way_back = agent.trial().is_some_and(|trial| {

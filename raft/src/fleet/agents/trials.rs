@@ -13,11 +13,7 @@ use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
-<<<<<<< HEAD
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, Failure, Gate, ReleaseRef, Trial};
-=======
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, Trial};
->>>>>>> changes
+use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, ReleaseRef, Trial};
 use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
@@ -52,7 +48,7 @@ impl Fleet {
     ) {
         self.note_own_move(before, agent);
         if update.description.is_some() || update.config.is_some() {
-            self.verify_after_restore(before, agent);
+            self.verify_after_restore(now, before, agent);
         }
         // A node may die before it records an offer. The agent's answer then stands for the offer.
         let answered = agent.config.reported().filter(|_| update.config.is_some());
@@ -81,8 +77,9 @@ impl Fleet {
         }
     }
 
-    /// Compares the first report after a restore with the backup. An agent that has moved on since is held.
-    fn verify_after_restore(&self, before: &AgentRecord, agent: &mut AgentRecord) {
+    /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
+    /// backup knows its release as that of the group or of the group's unfinished rollout.
+    fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
         let group = || self.group_of(agent).filter(|_| !before.is_described());
         if !agent.course.is_unverified && group().is_none_or(|group| group.admission != Admission::Restored) {
             return;
@@ -96,6 +93,14 @@ impl Fleet {
         if unexpected.is_some() {
             (course.release, course.trial) = (settled, None);
             course.is_native &= settled.is_some();
+        }
+        let latest = self.group_of(agent).and_then(|group| self.rollout(group.rollout?));
+        let reached_by =
+            latest.filter(|it| settled.is_none() && it.settled_at.is_none() && Some(it.to.hash) == unexpected);
+        if let Some(rollout) = reached_by {
+            let way_back = self.way_back_of(before).or(rollout.from.as_ref().map(|from| from.id));
+            Arc::make_mut(&mut agent.course).release = way_back;
+            self.note_offer(now, agent, (rollout.to.id, Basis::Rollout(rollout.id)), before.is_unhealthy());
         }
     }
 

@@ -4,21 +4,15 @@
 
 use std::sync::Arc;
 
-use super::{Change, Edit, PutGroup};
+use super::{Change, Edit, PutGroup, RolloutCommand};
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::RolloutId;
 use crate::outcome::{RegionRejection, Rejection};
-use crate::records::{Grant, Invitation, Regions};
+use crate::records::{Grant, Invitation, Regions, StageState};
 
 impl Fleet {
-    /// Returns the name of the invited cluster that controls a rollout.
-    pub fn controlling_cluster(&self, id: RolloutId) -> Option<&Arc<str>> {
-        let mut invitations = self.regions.invitations.iter();
-        invitations.find(|(_, invitation)| invitation.rollouts.contains(&id)).map(|(name, _)| name)
-    }
-
     /// Checks that a change of another cluster only starts rollouts, and only touches those that the cluster controls.
     pub(super) fn check_invited(&self, change: &Change, edits: &[&Edit]) -> Result<(), Rejection> {
         let Some(name) = &change.cluster else {
@@ -29,27 +23,28 @@ impl Fleet {
         let invitation = invitation.filter(|_| change.now.is_none()).ok_or_else(not_granted)?;
         let mut touched = change.replaces.clone();
         for edit in edits {
-            match edit {
-                Edit::CreateVersion(_)
-                | Edit::PutGroup(PutGroup {
-                    start: Some(_),
-                    selector: None,
-                    priority: None,
-                    pace: None,
-                    plan: None,
-                    variables: None,
-                    telemetry: None,
-                    addresses: None,
-                    ..
-                }) => {}
-                Edit::Steer { rollout, .. } => touched.push(*rollout),
-                _ => return Err(not_granted().into()),
+            if let Edit::Steer { rollout, command } = edit {
+                touched.push(*rollout);
+                if matches!(command, RolloutCommand::Advance { .. }) && self.is_in_standing_stage(*rollout) {
+                    return Err(RegionRejection::StandingStage(*rollout).into());
+                }
+            } else if !starts_rollout(edit) {
+                return Err(not_granted().into());
             }
         }
         match touched.into_iter().find(|id| !invitation.rollouts.contains(id)) {
             Some(id) => Err(RegionRejection::ForeignRollout(id).into()),
             None => Ok(()),
         }
+    }
+
+    /// Returns `true` while a stage of a rollout runs or soaks in a group that has a standing plan.
+    fn is_in_standing_stage(&self, id: RolloutId) -> bool {
+        self.rollout(id).is_some_and(|rollout| {
+            let state = rollout.stages.last().map(|stage| stage.state);
+            self.groups.get(&rollout.group).is_some_and(|group| group.plan.is_some())
+                && matches!(state, Some(StageState::Running | StageState::Soaking { .. }))
+        })
     }
 
     /// Records that an invited cluster controls a new rollout.
@@ -84,4 +79,23 @@ impl Fleet {
             }
         }
     }
+}
+
+/// Returns `true` if an edit brings a version or starts its rollout, and changes no setting of a group.
+fn starts_rollout(edit: &Edit) -> bool {
+    matches!(
+        edit,
+        Edit::CreateVersion(_)
+            | Edit::PutGroup(PutGroup {
+                start: Some(_),
+                selector: None,
+                priority: None,
+                pace: None,
+                plan: None,
+                variables: None,
+                telemetry: None,
+                addresses: None,
+                ..
+            })
+    )
 }

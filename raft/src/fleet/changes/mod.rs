@@ -62,10 +62,9 @@ impl Fleet {
         if edits.len() > EDITS_MAX {
             return Err(limit_reached("edits in one change", EDITS_MAX));
         }
-        let arrivals = edits.iter().filter_map(|edit| match edit {
-            Edit::Arrive(arrival) => Some((&*arrival.group, arrival)),
-            _ => None,
-        });
+        let arrivals = edits
+            .iter()
+            .filter_map(|edit| if let Edit::Arrive(arrival) = edit { Some((&*arrival.group, arrival)) } else { None });
         let mut session = Session { change, before, intents: BTreeMap::new(), arrivals: arrivals.collect() };
         self.check_invited(change, &edits)?;
         self.note_renames(&mut session, &edits);
@@ -153,7 +152,11 @@ impl Fleet {
                 Some(Changed { group: Some(Arc::new(public)), created, rollout: group.rollout })
             }
             Edit::Steer { rollout, .. } => Some(Changed { group: None, created: false, rollout: Some(*rollout) }),
-            _ => None,
+            Edit::CreateVersion(_)
+            | Edit::DeleteGroup { .. }
+            | Edit::SetLabels(_)
+            | Edit::PauseAll
+            | Edit::Arrive(_) => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

@@ -170,10 +170,10 @@ impl Fleet {
         Ok(())
     }
 
-    /// Rejects the end of a rollout that another cluster controls, unless the operator has named it.
+    /// Rejects the end of a rollout that another cluster has started, unless the operator has named it.
     fn check_may_end(&self, cx: &Context<'_>, it: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
         let is_named = it.change.replaces.contains(&open.id) || it.intent.cause == Cause::Reverted;
-        let is_foreign = self.controlling_cluster(open.id).is_some_and(|name| Some(name) != it.change.cluster.as_ref());
+        let is_foreign = open.cluster.is_some() && open.cluster != it.change.cluster;
         if is_foreign && open.is_active() && !is_named && !self.has_done_its_work(cx, open) {
             return Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) });
         }
@@ -196,10 +196,8 @@ impl Fleet {
                 // Neither a rename nor arriving agents end a slow start.
                 let is_slow = it.under_way().is_some_and(|open| !it.leaves_plan_of(open));
                 let stays_slow = is_slow && *cause == Cause::None && !it.intent.has_new_plan;
-                match standing_plan(group) {
-                    RolloutPlan::AllAtOnce if has_failed || stays_slow => RolloutPlan::SlowStart,
-                    plan => plan,
-                }
+                let plan = standing_plan(group);
+                if plan == RolloutPlan::AllAtOnce && (has_failed || stays_slow) { RolloutPlan::SlowStart } else { plan }
             }
         };
         (plan, None)
@@ -319,6 +317,7 @@ fn new_rollout(
         admission: group.admission,
         ways_back,
         started_by: Arc::clone(cx.actor),
+        cluster: it.change.cluster.clone(),
         started_at: cx.wall_time,
         state: RolloutState::Running,
         reason: "".into(),

@@ -90,6 +90,7 @@ impl Step {
         matches!(self, Self::Open { .. } | Self::Replace(_) | Self::Pass | Self::Settle | Self::End)
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps name no agents")]
     fn agents(&self) -> &[InstanceUid] {
         match self {
             Self::Open { named: agents, .. } | Self::Replace(agents) | Self::MarkFailed(agents) => agents,
@@ -134,6 +135,7 @@ impl Command for MoveRollouts {
 
 impl Fleet {
     /// Takes a step, unless the state of the rollout forbids it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a step that fits no rule is dropped")]
     fn take_step(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, step: &Step) {
         let may_widen = rollout.is_under_way() && rollout.may_offer();
         match *step {
@@ -172,6 +174,7 @@ impl Fleet {
         self.put_rollout(cx, rollout);
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other state can end")]
     fn end_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
         let counts = rollout.progress.counts;
         let (state, action) = match rollout.state {

@@ -102,10 +102,11 @@ impl Declared {
         self.state.planned.as_ref().is_none_or(|ids| ids.contains(&change.id))
     }
 
-    /// Returns the deletions that an interrupted request with the same idempotency key has left undone.
+    /// Returns the deletions that an interrupted request with the same idempotency key has left undone. Without a
+    /// list of planned changes, they cannot be told from configurations that were created since, so there are none.
     fn left_to_prune(&self, api: &Api) -> ApplyResult {
         let mut result = ApplyResult::default();
-        if self.state.prune {
+        if self.state.prune && self.state.planned.is_some() {
             let listed: BTreeSet<_> = self.state.configurations.keys().cloned().collect();
             prune_configurations(&api.backend.view().fleet, &listed, &mut result);
             result.changes.retain(|change| self.allows(change));

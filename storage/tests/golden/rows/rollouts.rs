@@ -165,6 +165,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         revision: 8,
         failures_seen: 9,
         counted_since: FleetTime::from_ms(10),
+        cluster: Some("us".into()),
         loss_accepted_at: Some(FleetTime::from_ms(14)),
         offering_since: FleetTime::from_ms(11),
         held_until: Some(WallTime::from_ms(12)),

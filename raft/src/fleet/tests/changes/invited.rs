@@ -5,7 +5,7 @@ use ampora_time::DeadlineTime;
 use super::*;
 use crate::outcome::RegionRejection;
 use crate::proposal::{ChangeRegion, RegionStep};
-use crate::records::{Grant, Invitation};
+use crate::records::{Grant, Invitation, StagedPlan};
 
 fn change_region(log: &mut Log, step: RegionStep) {
     let change = ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step };
@@ -68,13 +68,33 @@ fn only_a_change_that_names_the_rollout_of_another_cluster_ends_it() {
 }
 
 #[test]
+fn the_rollout_of_another_cluster_stays_protected_during_a_local_pause() {
+    let mut log = scheduled_by_us();
+    log.change(Edit::PauseAll).unwrap();
+    assert!(matches!(log.change(Edit::PutGroup(put(1))), Err(Rejection::RolloutOpen { .. })));
+}
+
+#[test]
+fn an_invited_cluster_cannot_cut_a_stage_of_the_standing_plan_short() {
+    let mut log = invited(Grant::Rollouts);
+    let standing = StagedPlan { start_at: None, ..StagedPlan::clone(&scheduled_plan()) };
+    log.change(Edit::PutGroup(PutGroup { plan: Some(Some(standing.into())), ..put(1) })).unwrap();
+    log.change(by_us(Edit::PutGroup(start(2, None)))).unwrap();
+    assert!(log.step(OPEN));
+    let rollout = log.newest().id;
+    let advance = Edit::Steer { rollout, command: RolloutCommand::Advance { stage: None } };
+    assert_eq!(log.change(by_us(advance.clone())), Err(RegionRejection::StandingStage(rollout).into()));
+    log.change(advance).unwrap();
+}
+
+#[test]
 fn a_local_operator_takes_a_rollout_over_by_stopping_it() {
     let rollout = scheduled_by_us().newest().id;
     let steer = |command| Edit::Steer { rollout, command };
     for stop in [steer(RolloutCommand::Pause), steer(RolloutCommand::RollBack), Edit::PauseAll, revert(None)] {
         let mut log = scheduled_by_us();
         log.change(by_us(steer(RolloutCommand::Pause))).unwrap();
-        assert_eq!(log.fleet.controlling_cluster(rollout).map(|name| &**name), Some("us"));
+        log.change(by_us(steer(RolloutCommand::Resume))).unwrap();
         log.change(stop).unwrap();
         assert_eq!(
             log.change(by_us(steer(RolloutCommand::Resume))),
