@@ -70,6 +70,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     eu[1].call(&put_group("dev", &PutGroup { configuration: Some(None), ..PutGroup::default() }));
     let own_hash = us[1].assign("edge", "a: 2");
     check_refusals_store_nothing(&eu, &us, &local_rollout);
+    check_a_dry_run_confirms_no_guess(&eu, &us);
 
     let [first, repeated] = [(); 2].map(|()| {
         let send = || us[1].attempt(&start(&staged("dev")), Some("once"));
@@ -91,6 +92,18 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.apply();
     }
     eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.confirmed == 2);
+}
+
+/// A dry run leaves no audit record in the region, so it must not tell whether a guess of a value is right.
+fn check_a_dry_run_confirms_no_guess(eu: &Cluster, us: &Cluster) {
+    let variables = Some([("password".into(), "right".into())].into());
+    eu[1].call(&put_group("dev", &PutGroup { variables, ..PutGroup::default() }));
+    let [with_reference, with_guess] = ["a: ${ampora:password}", "a: right"].map(|text| {
+        us[1].create_version("guess", text);
+        let plan = NewRollout { configuration: requests::version("guess", None), ..plan("dev") };
+        us[1].call(&start(&plan).query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() })).to.hash
+    });
+    assert_ne!(with_reference, with_guess);
 }
 
 fn check_a_local_pause_cannot_be_resumed_remotely(eu: &Cluster, us: &Cluster, id: &str) {

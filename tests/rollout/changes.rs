@@ -1,5 +1,7 @@
 //! Tests what happens around a change: the way back of single agents, a restore, and the loss of the leader.
 
+use std::path::Path;
+
 use ampora_rest::agents::ConfigCondition;
 use ampora_rest::groups::PutGroup;
 use ampora_rest::rollout_plans::NewRollout;
@@ -65,18 +67,33 @@ fn the_agents_of_a_new_group_return_to_what_they_ran_in_their_old_one() {
     node.until_rollout(&id, "the end of the rollback", |rollout| rollout.state == RolloutState::RolledBack);
 }
 
+/// Saves a backup, runs `meanwhile`, kills the node, and starts another one from the backup in `home`.
+fn restore(original: Node, home: &Path, meanwhile: impl FnOnce(&Node)) -> Node {
+    let file = home.join("fleet.backup");
+    let file = file.to_str().unwrap();
+    original.run(&["backup", "save", file]);
+    meanwhile(&original);
+    original.kill();
+    AMPORA.run(home, &["backup", "restore", file, "--data-dir", "data"]).succeeded();
+    AMPORA.start_in(home, &[LONG_WATCH])
+}
+
+#[test]
+fn an_agent_that_is_just_as_the_backup_has_it_gets_the_next_version() {
+    let (original, [mut agent], _) = start::<1>();
+    let home = tempfile::tempdir().unwrap();
+    let node = restore(original, home.path(), |_| {});
+    agent.connect(node.opamp_addr);
+    agent.hello();
+    agent.wait_for_offer_of(&node.assign("edge", "a: 2"));
+}
+
 #[test]
 fn a_restore_pauses_rollouts_and_holds_agents_that_have_moved_on() {
     let (original, mut agents, first) = start::<1>();
     let home = tempfile::tempdir().unwrap();
-    let file = home.path().join("fleet.backup");
-    let file = file.to_str().unwrap();
-    original.run(&["backup", "save", file]);
-    apply(&original, &mut agents, &original.assign("edge", "a: 2"));
-    original.kill();
-    AMPORA.run(home.path(), &["backup", "restore", file, "--data-dir", "data"]).succeeded();
-
-    let (node, [mut agent]) = (AMPORA.start_in(home.path(), &[LONG_WATCH]), agents);
+    let node = restore(original, home.path(), |node| apply(node, &mut agents, &node.assign("edge", "a: 2")));
+    let [mut agent] = agents;
     let paused = node.group("edge").latest_rollout.unwrap();
     assert_eq!(node.rollout(&paused).state, RolloutState::Paused);
     agent.connect(node.opamp_addr);

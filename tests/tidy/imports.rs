@@ -43,7 +43,7 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["bincode::"],
         within: EVERYWHERE,
-        allowed: &["storage/src/codec.rs", "storage/src/codec/"],
+        allowed: &["storage/src/codec.rs", "storage/src/codec/", "src/flow/testing.rs"],
         applies_to_tests: true,
         why: "use `storage::codec`, which sets limits and writes envelopes",
     },
@@ -53,6 +53,7 @@ const RULES: &[Rule] = &[
         allowed: &[
             "proto/",
             "src/agents/",
+            "src/flow/decode/",
             "src/simulate/",
             "src/view/reported.rs",
             "src/history/event/tests.rs",
@@ -62,7 +63,7 @@ const RULES: &[Rule] = &[
             "chaos/",
         ],
         applies_to_tests: true,
-        why: "only code that handles OpAMP messages uses wire types",
+        why: "only code that handles OpAMP or OTLP messages uses wire types",
     },
     Rule {
         names: &["tokio::", "openraft::", "std::net::", "std::fs::"],

@@ -182,3 +182,30 @@ fn after_a_restore_agents_keep_a_newer_version_until_an_operator_starts_a_rollou
     world.finish();
     assert_eq!(world.running(1), 9);
 }
+
+#[test]
+fn a_rollback_after_a_restore_returns_the_agents_that_the_rollout_has_reached_since() {
+    let mut world = soaking(1, 3, 30);
+    let backup = world.clone();
+    world.finish();
+    world.restore(&backup);
+    world.run(5);
+    assert_eq!(world.running(2), 4);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 4));
+}
+
+#[test]
+fn slow_start_begins_with_an_agent_that_has_a_way_back() {
+    for has_confirmed in 0..4 {
+        let mut world = World::new();
+        world.join(4, Kind::Supervisor, "env=prod");
+        world.spoil_on((0..4).filter(|agent| *agent != has_confirmed), 1, Flaw::Hangs);
+        world.edit(put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce));
+        world.run(5);
+        world.edit(put("prod").version(2).pace(Pace::SlowStart));
+        world.run_until(5, "the first batch runs the version", |world| world.running(2) > 0);
+        assert_eq!(world.runners(2), [has_confirmed]);
+    }
+}

@@ -158,3 +158,28 @@ async fn an_omitted_plan_is_removed() {
         assert_eq!(apply(&app, "", body).await.ok(200)["unchanged"], 2);
     }
 }
+
+#[tokio::test]
+async fn an_emergency_hurries_the_rollout_of_an_unchanged_group_only_if_it_is_named() {
+    let (app, _, mut body) = running_app().await;
+    body["configurations"]["edge"] = version("a: 2");
+    body["groups"]["prod"]["plan"] = json!({"stages": [{"percent": 100}]});
+    apply(&app, "", &body).await.ok(200);
+    let id = app.get("/groups/prod").await.ok(200)["latest_rollout"].as_str().unwrap().to_owned();
+    body["now"] = json!("outage");
+    assert!(skipped_reason(&app, &body, "prod").await.contains(&format!("--replaces {id}")));
+    body["replaces"] = json!(id);
+    let effect = &apply(&app, "", &body).await.ok(200)["effect"];
+    assert_eq!((&effect["ends"][0]["rollout"], &effect["starts"][0]["plan"]), (&json!(id), &json!("slow-start")));
+}
+
+#[tokio::test]
+async fn a_replayed_request_prunes_no_configuration_that_was_created_since() {
+    let (app, _, mut body) = running_app().await;
+    body["groups"]["prod"]["priority"] = json!(1);
+    let send = || app.write(Method::POST, "/apply").header("idempotency-key", "k").json(&body).send();
+    send().await.ok(200);
+    apply(&app, "", &json!({"configurations": {"later": version("b: 1")}})).await.ok(200);
+    assert_eq!(send().await.ok(200)["changes"], json!([]));
+    app.get("/configurations/later").await.ok(200);
+}
