@@ -147,7 +147,9 @@ fn sorts_numerically(column: &Column) -> bool {
     matches!(
         column,
         Column::Attribute(Key::Field(Field::AgentVersion))
-            | Column::Reserved(ReservedKey::Configuration | ReservedKey::Rollout | ReservedKey::FailedIn)
+            | Column::Reserved(
+                ReservedKey::Configuration | ReservedKey::Rollout | ReservedKey::OfferedIn | ReservedKey::FailedIn
+            )
     )
 }
 

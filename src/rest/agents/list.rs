@@ -16,7 +16,7 @@ use crate::regions::MissingRegion;
 #[serde(deny_unknown_fields)]
 pub struct AgentListQuery {
     /// A selector that can also use the keys `state`, `config`, `flow`, `group`, `configuration`, `rollout`,
-    /// `failed_in`, `error` and `text`.
+    /// `offered_in`, `failed_in`, `error` and `text`.
     #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
     pub filter: Option<String>,
     /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a

@@ -81,6 +81,8 @@ async fn a_failure_stays_visible_after_the_agent_has_returned() {
     assert_eq!((&group["failed"], &group["latest_rollout"]), (&json!(1), &json!(rollout)));
     assert_eq!(app.filter_agents(&format!("failed_in={rollout}")).await, [1]);
     assert!(app.filter_agents(&format!("failed_in={first_rollout}")).await.is_empty());
+    assert!(app.filter_agents(&format!("offered_in={rollout}")).await.contains(&1), "the agent has returned");
+    assert!(!app.filter_agents(&format!("offered_in!={rollout}")).await.contains(&1));
     let put = app.write(Method::PUT, "/groups/failed").json(&json!({"selector": "failed_in=1"}));
     put.send().await.problem(422, "reserved_key");
 }
