@@ -262,7 +262,7 @@ impl OfferState {
         }
     }
 
-    fn failed_hash(&self) -> Option<[u8; 32]> {
+    pub(super) fn failed_hash(&self) -> Option<[u8; 32]> {
         self.failure.as_ref().map(|failure| failure.hash)
     }
 

@@ -88,6 +88,11 @@ impl Session {
         self.telemetry.offered
     }
 
+    /// Returns the hash of the desired configuration, if the agent has it and it has not failed.
+    pub fn delivered_config(&self) -> Option<[u8; 32]> {
+        self.offers.delivered().filter(|hash| self.offers.failed_hash() != Some(*hash))
+    }
+
     /// Notes that a message with this change was written completely.
     pub fn record_telemetry_written(&mut self, change: TelemetryChange) {
         let state = &mut self.telemetry;
