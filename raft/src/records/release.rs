@@ -64,6 +64,11 @@ impl ReleaseRef {
     pub fn with_telemetry(self, telemetry: bool) -> Self {
         Self { id: ReleaseId::of(self.template, self.hash, telemetry), telemetry, ..self }
     }
+
+    /// Returns the release that differs from this one only in its telemetry.
+    pub fn twin(&self) -> ReleaseId {
+        ReleaseId::of(self.template, self.hash, !self.telemetry)
+    }
 }
 
 /// The quarantined releases of a group. The row outlives the group, so that deleting a group lifts nothing.
@@ -80,6 +85,9 @@ pub struct Quarantines {
 pub struct Quarantined {
     /// The release.
     pub release: ReleaseRef,
+    /// The release's [twin](ReleaseRef::twin), which is quarantined with it. `None` if the rollout only switched
+    /// telemetry, so that the files are not to blame.
+    pub twin: Option<ReleaseId>,
     /// The gate that stopped the release.
     pub gate: Gate,
     /// The most frequent error of the agents, or the verdict of the data gate. At most 512 bytes.

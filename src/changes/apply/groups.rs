@@ -183,7 +183,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
 fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
     let fate = if fleet.quarantine(&group.name, release.id).is_some() {
         "is quarantined"
-    } else if group.withdrawn == Some(release.id) {
+    } else if has_withdrawn(group, release) {
         "was reverted, rolled back or cancelled"
     } else {
         return None;
@@ -191,10 +191,16 @@ fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String
     Some(format!("{} {fate}; change it, or run `ampora groups lift {}`", group_version(release), group.name))
 }
 
+/// Returns `true` if a release was withdrawn from a group. A switch of telemetry does not bring withdrawn files back.
+fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
+    let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != release.hash);
+    group.withdrawn.is_some_and(|id| id == release.id || has_other_files && id == release.twin())
+}
+
 /// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
     let release = new.release.as_ref().filter(|_| new.put.revision == Some(0))?;
-    let withdrawing = deleted.iter().filter(|old| old.withdrawn == Some(release.id));
+    let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, release));
     let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
     Some((Arc::clone(&new.put.name), Arc::clone(old)))
 }

@@ -80,7 +80,7 @@ impl Fleet {
     ) -> Result<Option<ReleaseRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
-            // A switch of telemetry must not offer quarantined files again.
+            // If the assigned release is quarantined, a switch of telemetry applies to the one that agents run.
             Assign::Keep => {
                 let kept = self.target_release(group).or(group.assigned.as_ref());
                 let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
@@ -164,9 +164,10 @@ impl Fleet {
     fn earlier_telemetry(&self, group: &Group, to: &Assign) -> bool {
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
-        let named = earlier.find(|it| {
-            matches!(to, Assign::Version { configuration, version, .. } if *configuration == it.configuration && *version == Some(it.version))
-        });
+        let Assign::Version { configuration, version, .. } = to else {
+            return group.telemetry;
+        };
+        let named = earlier.find(|it| *configuration == it.configuration && *version == Some(it.version));
         named.map_or(group.telemetry, |release| release.telemetry)
     }
 

@@ -16,9 +16,9 @@ impl Fleet {
         self.quarantines.get(group).map_or(&[], |row| &row.releases)
     }
 
-    /// Returns the quarantine of a release in a group.
+    /// Returns the quarantine of a release in a group. It may be that of the same files with the other telemetry.
     pub fn quarantine(&self, group: &str, release: ReleaseId) -> Option<&Quarantined> {
-        self.quarantines(group).iter().find(|quarantine| quarantine.release.id == release)
+        self.quarantines(group).iter().find(|it| it.release.id == release || it.twin == Some(release))
     }
 
     /// Returns the quarantine of the release that is assigned to a group.

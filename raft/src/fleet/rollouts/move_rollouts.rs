@@ -192,7 +192,9 @@ impl Fleet {
     fn stop_at_gate(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, gate: Gate, failures: u32) {
         let message = explain_stop(&rollout.progress, gate);
         let message = message[..message.floor_char_boundary(DETAIL_BYTES_MAX)].into();
-        let quarantine = Quarantined { release: rollout.to.clone(), gate, message, failures, since: cx.wall_time };
+        let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
+        let quarantine =
+            Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
         let reason = quarantine.reason();
         rollout.gate = Some(gate);
         if !rolls_back(&rollout, gate) {

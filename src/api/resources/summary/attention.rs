@@ -87,7 +87,7 @@ fn of_quarantine(fleet: &Fleet, group: &Group) -> Option<Concern> {
     let (assigned, quarantine) = (group.assigned.as_ref()?, fleet.assigned_quarantine(group)?);
     let text = format!("{}@{} is quarantined in {}", assigned.configuration, assigned.version, group.name);
     // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
-    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == assigned.id && rollout.gate.is_some();
+    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == quarantine.release.id && rollout.gate.is_some();
     let own = fleet.rollouts(None).filter(is_cause).find(|rollout| rollout.group == group.name);
     let cause = own.or_else(|| fleet.rollouts(None).find(is_cause));
     Some(Concern {

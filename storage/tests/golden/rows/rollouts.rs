@@ -178,6 +178,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
 pub(super) fn rows() -> Vec<Row> {
     let quarantined = Quarantined {
         release: release(3),
+        twin: Some(release(3).twin()),
         gate: Gate::Failed,
         message: "no".into(),
         failures: 3,

@@ -56,6 +56,19 @@ fn a_switch_does_not_offer_quarantined_files_again() {
     assert_eq!(log.quarantined("g"), [2]);
     log.put(switch_on()).unwrap();
     assert_eq!((log.newest().to.version, log.newest().to.telemetry), (1, true));
+    log.put(PutGroup { assign: put(2).assign, ..switch_on() }).unwrap();
+    assert!(log.fleet.assigned_quarantine(log.group()).is_some());
+    assert_eq!(log.newest().to.version, 1);
+}
+
+#[test]
+fn a_switch_that_fails_does_not_quarantine_the_files() {
+    let mut log = Log::switching();
+    log.report_status(1, 1, ConfigStatus::Failed);
+    assert!(log.step(STOP));
+    let Rollout { from, to, .. } = log.newest();
+    assert!(log.fleet.quarantine("g", to.id).is_some());
+    assert!(log.fleet.quarantine("g", from.unwrap().id).is_none());
 }
 
 #[test]

@@ -102,6 +102,20 @@ async fn a_reverted_release_is_skipped_until_it_is_lifted_even_under_a_new_name(
 }
 
 #[tokio::test]
+async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
+    for fate in ["is quarantined", "was reverted"] {
+        let (app, _, mut body) = updated_app().await;
+        if fate == "is quarantined" {
+            app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
+        } else {
+            app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+        }
+        body["groups"]["prod"]["telemetry"] = json!("on");
+        assert!(skipped_reason(&app, &body, "prod").await.contains(fate));
+    }
+}
+
+#[tokio::test]
 async fn a_quarantine_survives_a_rename_and_ends_with_a_new_release() {
     let (app, agents, mut body) = updated_app().await;
     app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
