@@ -23,9 +23,8 @@ pub(crate) fn check_limits(request: &ChangeRequest, impact: &Impact) -> Result<(
     };
     check(impact.affected(), request.safeguards.max_affected)?;
     request.group_safeguards.iter().try_for_each(|(group, own)| {
-        let changed = impact.changed_by_group.get(group).copied().unwrap_or(0);
-        let unmanaged = impact.unmanaged_by_group.get(group).copied().unwrap_or(0);
-        check(changed + unmanaged, own.max_affected).map_err(|error| error.in_group(group))
+        let affected = impact.affected_by_group.get(group).copied().unwrap_or(0);
+        check(affected, own.max_affected).map_err(|error| error.in_group(group))
     })
 }
 

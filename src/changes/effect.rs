@@ -76,7 +76,7 @@ impl<'a> Comparison<'a> {
             moved,
             starts: self.started.iter().map(|rollout| started(rollout, wall_time)).collect(),
             ends: self.ended.iter().map(|rollout| ended(rollout)).collect(),
-            notes: notes.flatten().collect(),
+            notes: notes.chain([way_back_note(impact.without_way_back)]).flatten().collect(),
             ..Effect::default()
         }
     }
@@ -116,6 +116,14 @@ impl<'a> Comparison<'a> {
             format!("the files of {} have failed in {} before{consequence}", group_version(&rollout.to), group.name)
         })
     }
+}
+
+/// Warns that agents would be stranded by a rollback.
+fn way_back_note(agents: usize) -> Option<String> {
+    let (subject, they_stay) = if agents == 1 { ("agent has", "it stays") } else { ("agents have", "they stay") };
+    (agents > 0).then(|| {
+        format!("{agents} {subject} no way back: if the new version fails, {they_stay} on it until you assign another")
+    })
 }
 
 /// Tells what it means for collectors that a rollout switches telemetry.

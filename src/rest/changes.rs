@@ -47,11 +47,11 @@ impl ChangeQuery {
 pub struct Effect {
     /// Connected agents that will get another configuration.
     pub changed: usize,
-    /// Those of `changed` that get another configuration immediately, without waiting for a stage.
+    /// Those of `changed` that get another configuration without waiting for a stage, not even for the first.
     pub at_once: usize,
     /// Agents that are not connected, and will get another configuration when they return.
     pub offline: usize,
-    /// Connected agents that lose their assignment. They keep what they run.
+    /// Connected agents that lose their assignment. They keep what they run; none of them counts as `changed`.
     pub unmanaged: usize,
     /// The agents that change groups, connected or not, with the largest number first.
     pub moved: Vec<MovedAgents>,

@@ -32,6 +32,8 @@ pub struct AgentImpact {
     pub later: Option<ReleaseRef>,
     /// Whether it loses its assignment.
     pub is_unmanaged: bool,
+    /// Whether it gives up a configuration to which it could not return.
+    pub lacks_way_back: bool,
 }
 
 impl AgentImpact {
@@ -53,7 +55,14 @@ impl AgentImpact {
         let later = coming(after, &new, agent)
             .filter(|(id, release)| is_counted && was_coming != Some(*id) && (new.version.is_some() || !has(release)));
         let is_managed = |it: &Desired| it.group.as_ref().is_some_and(|group| group.assigned.is_some());
+        let rollout = to_group.as_ref().and_then(|group| after.open_rollout(group));
+        // An agent that has no way back of its own falls back on the release that the rollout replaces.
+        let is_first_release = rollout.is_some_and(|open| {
+            open.is_active() && !open.is_revert && open.from.as_ref().is_none_or(|from| from.id == open.to.id)
+        });
+        let has_way_back = before.way_back_of(agent).is_some();
         Self {
+            lacks_way_back: is_first_release && !has_way_back && !agent.is_unconfigured(),
             from_group,
             to_group,
             later: later.map(|(_, release)| release.clone()),
@@ -90,18 +99,21 @@ fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Optio
 pub struct Impact {
     /// The number of connected agents that get another configuration.
     pub changed: usize,
-    /// The number of those that get it immediately.
+    /// The number of those that get it without waiting for a stage, not even for the first.
     pub at_once: usize,
     /// The number of disconnected agents that get another configuration.
     pub offline: usize,
-    /// The number of connected agents that lose their assignment.
+    /// The number of connected agents that lose their assignment and keep what they run. One that is first sent its way
+    /// back counts as changed.
     pub unmanaged: usize,
+    /// The number of changed agents that give up a configuration to which they could not return.
+    pub without_way_back: usize,
     /// The first of the connected agents that get another configuration.
     pub agents: Vec<InstanceUid>,
     /// The number of those agents in each group.
     pub changed_by_group: BTreeMap<Arc<str>, usize>,
-    /// The number of connected agents that lose their assignment, by the group that they were in.
-    pub unmanaged_by_group: BTreeMap<Arc<str>, usize>,
+    /// The number of connected agents that get another configuration in each group, or lose the one that it assigned.
+    pub affected_by_group: BTreeMap<Arc<str>, usize>,
     /// The number of agents, connected or not, that move from one group to another.
     pub moved: BTreeMap<(GroupName, GroupName), usize>,
     /// The number of agents, connected or not, that make each switch.
@@ -124,17 +136,20 @@ impl Impact {
     pub fn add(&mut self, before: &Fleet, after: &Fleet, agent: &AgentRecord) {
         let impact = AgentImpact::of(before, after, agent);
         let is_connected = after.session_valid(agent);
-        if let Some(group) = impact.from_group.as_ref().filter(|_| impact.is_unmanaged && is_connected) {
-            self.unmanaged += 1;
-            *self.unmanaged_by_group.entry(Arc::clone(group)).or_default() += 1;
+        let is_changed = impact.release().is_some();
+        self.unmanaged += usize::from(is_connected && impact.is_unmanaged && !is_changed);
+        let affected_in = if impact.is_unmanaged { &impact.from_group } else { &impact.to_group };
+        if let Some(group) = affected_in.as_ref().filter(|_| is_connected && (impact.is_unmanaged || is_changed)) {
+            *self.affected_by_group.entry(Arc::clone(group)).or_default() += 1;
         }
         if let Some(release) = impact.release() {
             let group = impact.to_group.clone().or_else(|| impact.from_group.clone());
             *self.switches.entry(Switch { group, from: agent.course.release, to: release.id }).or_default() += 1;
             self.offline += usize::from(!is_connected);
         }
-        if impact.release().is_some() && is_connected {
+        if is_changed && is_connected {
             self.changed += 1;
+            self.without_way_back += usize::from(impact.lacks_way_back);
             self.at_once += usize::from(impact.at_once.is_some());
             self.agents.extend((self.agents.len() < LISTED_MAX).then_some(agent.uid));
             if let Some(group) = &impact.to_group {

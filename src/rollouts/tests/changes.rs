@@ -202,6 +202,26 @@ fn the_effect_counts_agents_that_lose_their_group() {
 }
 
 #[test]
+fn an_agent_that_returns_and_loses_its_group_is_counted_once() {
+    for edit in [delete("prod"), put("prod").selector("env=prd").version(1).into()] {
+        let impact = soaking(2, 4, 60).edit(edit);
+        assert_eq!((impact.changed, impact.unmanaged, impact.affected_by_group["prod"]), (2, 4, 6));
+    }
+}
+
+#[test]
+fn the_effect_counts_the_agents_that_run_something_and_have_no_way_back() {
+    let mut world = World::new();
+    world.join(3, Kind::Supervisor, "env=prod");
+    let first = world.edit(put("prod").selector("env=prod").version(1));
+    assert_eq!((first.at_once, first.without_way_back, world.offers()), (3, 0, 3));
+    world.run(1);
+    assert_eq!(world.clone().edit(put("prod").version(2)).without_way_back, 3);
+    world.finish();
+    assert_eq!(world.edit(put("prod").version(2)).without_way_back, 0);
+}
+
+#[test]
 fn the_effect_names_the_agents_that_return_at_once_when_a_later_rollout_replaces_theirs() {
     let mut world = prod(0, 20);
     world.edit(put("prod").version(2).start(plan([percent(90, 3_600), percent(100, 0)])));
