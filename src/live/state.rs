@@ -108,18 +108,24 @@ fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
     }
 }
 
+/// Returns the release that is assigned to the agent's group, if the agent neither is offered it nor is stranded on it.
+pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+    let has_it = |it: &ReleaseRef| record.course.release == Some(it.id) && !record.runs_other_than(it);
+    not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
+}
+
 /// Returns the release that is assigned to the agent's group, if the agent is not offered it. After a restore, that is
 /// unknown until the agent has said what it runs.
-pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
     let assigned = desired.group.as_ref()?.assigned.as_ref()?;
     let is_offered =
         desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
     (!is_offered && !record.course.is_unverified).then_some(assigned)
 }
 
-/// Returns the reason why a release is [`withheld`] from an agent on which it has not failed.
+/// Returns the reason why a release is [`not_offered`] to an agent on which it has not failed.
 fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
-    let (assigned, group) = (withheld(record, desired)?, desired.group.as_deref()?);
+    let (assigned, group) = (not_offered(record, desired)?, desired.group.as_deref()?);
     let open = fleet.open_rollout(&group.name).filter(|open| open.is_active());
     let is_unknown_to_backup = group.admission == Admission::Restored && record.course.release.is_none();
     let is_held = is_unknown_to_backup && !record.is_unconfigured();

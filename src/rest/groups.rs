@@ -192,7 +192,7 @@ pub struct Group {
     #[schema(nullable = false)]
     pub effect: Option<Effect>,
     /// The agents on which the latest rollout failed or that it made unhealthy. The filter `failed_in=ID`, with the id in
-    /// `latest_rollout`, lists them.
+    /// `latest_rollout`, lists them. The number is 0 once another version is assigned.
     pub failed: usize,
     /// The id of the group's latest rollout, whether it is open or not.
     pub latest_rollout: Option<String>,

@@ -97,7 +97,8 @@ pub struct AgentConfig {
     /// The `hash` of the version that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason.
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
+    /// if the agent is stranded on that version.
     #[serde(default)]
     pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.

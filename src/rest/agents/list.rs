@@ -150,7 +150,8 @@ pub struct RowHealth {
 pub struct RowConfig {
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason.
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
+    /// if the agent is stranded on that version.
     #[serde(default)]
     pub withheld: Option<DesiredVersion>,
     /// The redacted error if `why` is `failed`, otherwise empty.

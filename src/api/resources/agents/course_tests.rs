@@ -98,7 +98,7 @@ async fn a_quarantine_leads_to_the_agents_that_failed() {
     app.plan_rollouts();
     assert_eq!(concerned(&app, "quarantined").await, Some(vec![1, 2, 3]));
     assert_eq!(course(&app, 4).await, json!(["quarantined", 1, 2]));
-    app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["failed"], 0);
     assert_eq!(concerned(&app, "quarantined").await, None);
     assert_eq!(course(&app, 4).await, json!(["current", 1, null]));
 }
@@ -130,6 +130,20 @@ async fn agents_without_a_way_back_are_stranded_until_they_get_another_version()
     assert_eq!(app.get("/activity").await.ok(200)["items"][0]["actor"], Value::Null);
     assign(&app, "a: 2\n").await;
     assert_eq!(concerned(&app, "stranded").await, None);
+}
+
+#[tokio::test]
+async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_quarantined_version() {
+    let app = TestApp::new();
+    let agents = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
+    let (hash, _) = assign(&app, "a: 1\n").await;
+    for agent in agents {
+        app.report_config(agent, &hash, ConfigStatus::Failed, "no such receiver");
+    }
+    app.plan_rollouts();
+    assert_eq!(course(&app, 1).await, json!(["quarantined", null, null]));
+    let agent = app.get(&format!("/agents/{}", uid(1))).await.ok(200);
+    assert!(agent["config"]["hint"].to_string().contains("stranded"), "{agent}");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use ampora_live::state::withheld;
 use ampora_proto::excerpt::CUT;
 use ampora_raft::fleet::Desired;
 use ampora_raft::ids::InstanceUid;
@@ -9,7 +10,7 @@ use ampora_raft::records::{AgentRecord, Gate};
 use ampora_rest::agents::ConfigCondition;
 
 /// Part of the supervisor's error when its collector has exited.
-const EXITED_MARKER: &str = "exited unexpectedly";
+pub(crate) const EXITED_MARKER: &str = "exited unexpectedly";
 
 /// Part of the supervisor's error when its collector did not become healthy in time.
 const TIMEOUT_MARKER: &str = "apply timeout exceeded";
@@ -122,6 +123,12 @@ pub(super) fn hint(
             ));
         }
         ConfigCondition::Failed => return Cow::Owned(failure_hint(record, desired, error)),
+        ConfigCondition::Quarantined if withheld(record, desired).is_none() => {
+            return Cow::Owned(format!(
+                "the agent is stranded on the quarantined version of group {group}, because it has no way back: \
+                 assign a working version"
+            ));
+        }
         ConfigCondition::Quarantined => {
             return Cow::Owned(format!(
                 "the assigned version failed on too many agents of group {group} and is not offered there: \

@@ -6,7 +6,7 @@ mod body_tests;
 mod counts;
 #[cfg(test)]
 mod course_tests;
-mod failure;
+pub(super) mod failure;
 pub(crate) mod faults;
 pub(crate) mod filter;
 mod forget;

@@ -10,12 +10,13 @@ use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, Rollou
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
-use crate::resources::rollouts::plan_body;
+use crate::resources::rollouts::{plan_body, reason_text};
 
 /// Builds the representation of a group from its record and counts, as `role` may see it.
 pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
     let quarantined = fleet.quarantines(&group.name);
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
+    let of_assigned = latest.filter(|latest| group.assigned.as_ref().is_some_and(|it| it.id == latest.to.id));
     let body = rest::Group {
         addresses: group.addresses.clone(),
         telemetry: telemetry_name(group.telemetry),
@@ -28,7 +29,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         disconnected: counts.disconnected,
         dry_run: None,
         effect: None,
-        failed: latest.map_or(0, |latest| latest.progress.counts.hurt() as usize),
+        failed: of_assigned.map_or(0, |latest| latest.progress.counts.hurt() as usize),
         latest_rollout: latest.map(|latest| latest.id.to_string()),
         matched: counts.matched,
         name: group.name.clone(),
@@ -102,7 +103,7 @@ fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
         hash: version.hash,
         message: redact::text(&quarantine.message).into_owned(),
         name: version.name,
-        reason: redact::text(&quarantine.reason()).into_owned(),
+        reason: reason_text(Some(quarantine.gate), &quarantine.reason()),
         since: rfc3339(quarantine.since),
         version: version.version,
     }

@@ -2,6 +2,7 @@
 
 mod data_gate;
 mod import;
+mod reason;
 mod response;
 mod routes;
 mod stages;
@@ -18,6 +19,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 pub(crate) use self::import::import;
+pub(crate) use self::reason::reason_text;
 pub(crate) use self::response::{plan_body, rollout_body};
 pub(super) use self::routes::RESOURCE;
 use crate::Api;

@@ -17,6 +17,7 @@ use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
 use super::data_gate::{data_body, expected_drop_body};
+use super::reason::reason_text;
 use super::stages;
 use crate::http::backend::Now;
 
@@ -146,7 +147,7 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
             1 => "1 agent could not return and keeps the version".to_owned(),
             agents => format!("{agents} agents could not return and keep the version"),
         };
-        let parts = [redact::text(&record.reason).into_owned(), stranded];
+        let parts = [reason_text(record.gate, &record.reason), stranded];
         return (parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; "), None);
     }
     let (reason, until) = match (record.stages.last().map(|stage| stage.state), record.held_until) {
