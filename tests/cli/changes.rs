@@ -50,6 +50,14 @@ fn deleting_a_group_that_manages_agents_needs_confirmation() {
 }
 
 #[test]
+fn a_revert_that_leaves_nothing_assigned_needs_confirmation() {
+    let (node, _agent) = fleet_on_first_version();
+    run_line(&node, "groups put new --selector * --priority 10 --config edge@2 --stages 100 --soak 1h").ok();
+    assert_contains(&run_line(&node, "groups revert new").failed(1), &["--to VERSION", "--yes"]);
+    assert_contains(&run_line(&node, "groups revert new --yes").ok(), &["nothing is assigned"]);
+}
+
+#[test]
 fn a_standing_plan_holds_until_an_option_sets_it_aside() {
     let (node, _agent) = fleet_on_first_version();
     let id = start_by_standing_plan(&node);

@@ -47,7 +47,7 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
-    assert_contains(&apply(&node, &first, "--dry-run").ok(), &["create group prod (1 agent)", "nothing was changed"]);
+    assert_contains(&apply(&node, &first, "--dry-run").ok(), &["create group prod (another configuration for 1 agent)", "nothing was changed"]);
     assert_contains(&apply(&node, &first, "--max-affected 0").failed(1), &["too_many_affected"]);
     assert_contains(&apply(&node, &first, "--max-affected 1").ok(), &["applied 2 changes"]);
     let offer = eventually("the offer", || agent.send_heartbeat().remote_config);
@@ -115,7 +115,7 @@ fn a_lost_selector_counts_against_the_limit() {
     apply(&node, directory(&[]), "").ok();
     let misspelt = directory(&[(PROD.0, &PROD.1.replace("'*'", "env=prd"))]);
     let refused = apply(&node, &misspelt, "--max-affected 0");
-    assert_contains(&refused.out, &["1 agent would become unmanaged", "prod would leave 1 agent without a group"]);
+    assert_contains(&refused.out, &["1 agent would become unmanaged", "no group takes it from prod\n"]);
     assert_contains(&refused.failed(1), &["too_many_affected"]);
 }
 
@@ -129,6 +129,7 @@ fn a_reverted_group_is_skipped_and_the_rest_is_applied() {
     run_line(&node, "groups revert prod").ok();
     let output = apply(&node, directory(&[second, ("groups/lab.yaml", "selector: env=lab")]), "").ok();
     assert_contains(&output, &["skip group prod: ", "1 skipped", "applied 1 change\n"]);
+    assert!(!output.contains("would"), "{output}");
     assert_eq!(node.group("prod").configuration.unwrap().version, 1);
 }
 

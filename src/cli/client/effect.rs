@@ -31,7 +31,9 @@ impl Run {
 /// Formats an effect with one line for each fact. In a dry run, the diffs precede these lines.
 pub(super) fn text(effect: &Effect, run: Run) -> String {
     let mut lines = agent_lines(effect, run);
-    lines.extend(move_lines(&effect.moved, run));
+    if abandoning_group(effect).is_none() {
+        lines.extend(move_lines(&effect.moved, run));
+    }
     lines.extend(effect.ends.iter().map(|ended| end_line(ended, run)));
     lines.extend(effect.starts.iter().map(|started| start_line(started, run)));
     for (verb, places) in [("start", &effect.destinations.added), ("stop", &effect.destinations.removed)] {
@@ -44,7 +46,7 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
         lines.push(format!("the bridge of the Kubernetes operator {} {collectors}", run.verb("delete")));
     }
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
-    let diffs: String = effect.diffs.iter().filter(|_| run == Run::Dry).map(diff_text).collect();
+    let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
 }
 
@@ -53,17 +55,31 @@ pub(super) fn optional_text(effect: Option<&Effect>, run: Run) -> String {
     effect.map(|effect| text(effect, run)).unwrap_or_default()
 }
 
-fn diff_text(GroupDiff { group, text }: &GroupDiff) -> String {
-    format!("# group {}\n{}\n\n", cell(group), escape_lines(text).trim_end_matches('\n'))
+/// Formats the diffs of an effect, each with a blank line after it.
+pub(super) fn diffs_text(effect: &Effect) -> String {
+    let diff_text = |GroupDiff { group, text }: &GroupDiff| {
+        format!("# group {}\n{}\n\n", cell(group), escape_lines(text).trim_end_matches('\n'))
+    };
+    effect.diffs.iter().map(diff_text).collect()
 }
 
-fn agent_lines(&Effect { changed, at_once, offline, unmanaged, .. }: &Effect, run: Run) -> Vec<String> {
+/// Returns the group that the unmanaged agents leave, if they end up in none and no other agent moves.
+fn abandoning_group(effect: &Effect) -> Option<&str> {
+    match &effect.moved[..] {
+        [MovedAgents { from, to: None, agents }] if *agents == effect.unmanaged => from.as_deref(),
+        _ => None,
+    }
+}
+
+fn agent_lines(effect: &Effect, run: Run) -> Vec<String> {
+    let Effect { changed, at_once, offline, unmanaged, .. } = *effect;
     let will = if run == Run::Dry { "would" } else { "will" };
     let subject = if changed == 0 { "no connected agent".to_owned() } else { agents_text(changed) };
     let pace = match at_once {
         0 => String::new(),
         _ if at_once == changed => " at once".to_owned(),
-        _ => format!(", {at_once} of them at once"),
+        // The first stage may open at once too, but its agents are not counted.
+        _ => format!(", {at_once} of them without waiting for a stage"),
     };
     let mut lines = vec![format!("{subject} {will} get another configuration{pace}")];
     if offline > 0 {
@@ -72,8 +88,10 @@ fn agent_lines(&Effect { changed, at_once, offline, unmanaged, .. }: &Effect, ru
         lines.push(format!("{agents} {are} offline and {will} get another configuration when {they_return}"));
     }
     if unmanaged > 0 {
-        let they_run = if unmanaged == 1 { "it runs" } else { "they run" };
-        lines.push(format!("{} {will} become unmanaged and keep what {they_run}", agents_text(unmanaged)));
+        let (they_run, them) = if unmanaged == 1 { ("it runs", "it") } else { ("they run", "them") };
+        let cause = abandoning_group(effect).map(|from| format!(", because no group takes {them} from {}", cell(from)));
+        let (agents, cause) = (agents_text(unmanaged), cause.unwrap_or_default());
+        lines.push(format!("{agents} {will} become unmanaged and keep what {they_run}{cause}"));
     }
     lines
 }
@@ -191,6 +209,13 @@ mod tests {
         let moved = vec![moved(None, Some("prod"), 1), moved(Some("lab"), None, 1)];
         let effect = Effect { changed: 1, at_once: 1, offline: 1, unmanaged: 1, moved, ..Effect::default() };
         assert_snapshot!(text(&effect, Run::Real));
+    }
+
+    #[test]
+    fn agents_that_lose_their_group_are_named_once() {
+        let effect = Effect { unmanaged: 3, moved: vec![moved(Some("lab"), None, 3)], ..Effect::default() };
+        let text = text(&effect, Run::Real);
+        assert!(text.ends_with("keep what they run, because no group takes them from lab\n"), "{text}");
     }
 
     #[test]

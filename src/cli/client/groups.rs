@@ -23,7 +23,7 @@ use super::output::Renderers;
 use super::plan::{self, PlanArgs};
 use super::rollouts::{failed_agents_hint, follow_hint};
 use super::table::Table;
-use super::text::{RenderOptions, agents_text, card};
+use super::text::{RenderOptions, agents_text, card, escape_lines};
 use super::{CommandContext, watch};
 use crate::CliError;
 
@@ -212,15 +212,16 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,
-        _ if before.is_some_and(|before| has_same_settings(&before, &reply.body)) => UNCHANGED,
+        _ if before.is_some_and(|before| is_unchanged(&before, &reply.body)) => UNCHANGED,
         _ => CHANGED,
     };
     context.show(&reply, renderers)
 }
 
-/// Returns whether the group's settings are unchanged.
-fn has_same_settings(before: &Group, after: &Group) -> bool {
-    before.selector == after.selector
+/// Returns whether the group has the same settings, and no rollout has started or ended.
+fn is_unchanged(before: &Group, after: &Group) -> bool {
+    after.effect.as_ref().is_none_or(|effect| effect.starts.is_empty() && effect.ends.is_empty())
+        && before.selector == after.selector
         && before.priority == after.priority
         && before.configuration == after.configuration
         && before.pace == after.pace
@@ -298,6 +299,9 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     if let Some(quarantine) = &group.quarantined {
         let text = format!("{}@{}: {}", cell(&quarantine.name), quarantine.version, cell(&quarantine.reason));
         lines.push(("quarantined", text));
+        let error = quarantine.message.trim_end();
+        let is_shortened = error.contains('\n') || quarantine.reason.ends_with('…');
+        lines.extend(is_shortened.then(|| ("error", escape_lines(error))));
     }
     if let Some(window) = &group.window {
         let agents = agents_text(window.agents as usize);

@@ -6,7 +6,7 @@ use ampora_rest::regions::MissingRegion;
 
 use super::cells::{cell, optional};
 use super::regions::scope::missing_regions_lines;
-use super::text::{RenderOptions, table};
+use super::text::{RenderOptions, escape_lines, table};
 
 /// A table with one row for each item.
 pub(super) struct Table<'a, T> {
@@ -44,6 +44,15 @@ impl<'a, T> Table<'a, T> {
         self.headings.push(heading);
         for (row, item) in self.rows.iter_mut().zip(self.items) {
             row.push(cell(value(item)));
+        }
+        self
+    }
+
+    /// Adds a last column whose cells may have several lines.
+    pub(super) fn multiline(mut self, heading: &'static str, value: impl Fn(&'a T) -> &'a str) -> Self {
+        self.headings.push(heading);
+        for (row, item) in self.rows.iter_mut().zip(self.items) {
+            row.push(escape_lines(value(item).trim_end()));
         }
         self
     }

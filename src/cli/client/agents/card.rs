@@ -1,6 +1,6 @@
 //! The detail view of one agent: identity, health, configuration, data and troubleshooting hints.
 
-use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages};
+use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, ConfigCondition};
 use serde::Deserialize;
 
 use super::{list, manage};
@@ -71,8 +71,8 @@ fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
     let [desired_hash, reported, effective] = [&config.desired_hash, &config.reported_hash, &config.effective_hash]
         .map(|hash| optional(hash.as_deref().map(|hash| if options.is_wide { cell(hash) } else { short_hash(hash) })));
     let desired = match list::desired_text(config) {
-        None if config.withheld.is_some() => "none yet: the agent keeps what it runs".to_owned(),
-        None => "nothing is assigned".to_owned(),
+        None if config.why == ConfigCondition::Unmanaged.into() => "nothing is assigned".to_owned(),
+        None => "none yet: the agent keeps what it runs".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };
     let drift_suffix = if config.drifted { ", drifted" } else { "" };
@@ -102,7 +102,7 @@ fn multiline_text(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ampora_rest::agents::{ConfigCondition, ConfigStatus};
+    use ampora_rest::agents::ConfigStatus;
     use insta::assert_snapshot;
 
     use super::*;

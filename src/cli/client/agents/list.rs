@@ -69,6 +69,8 @@ pub(super) fn config_status_text(config: &AgentConfig) -> String {
     }
     match &config.why {
         OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged) => status,
+        // The quarantined version is not withheld, because the agent has it.
+        OrOther::Known(ConfigCondition::Quarantined) => format!("{status} (stranded on a quarantined version)"),
         why if cell(why) == status => status,
         why @ (OrOther::Known(_) | OrOther::Other(_)) => format!("{status} ({})", spaced(why)),
     }
@@ -77,6 +79,14 @@ pub(super) fn config_status_text(config: &AgentConfig) -> String {
 /// Formats the version that an agent keeps and the update that it is not offered, such as `edge@3, update to 4 blocked`.
 /// The word "quarantined" is avoided, because it would seem to describe the agent or its good version.
 fn withheld_text(config: &AgentConfig, withheld: &DesiredVersion) -> String {
+    if let OrOther::Known(why @ (ConfigCondition::Applying | ConfigCondition::Offline | ConfigCondition::Diverged)) =
+        &config.why
+        && let Some(desired) = desired_text(config)
+    {
+        // These conditions concern the desired version, and do not tell why the update is withheld.
+        let why = if cell(why) == cell(&config.status) { String::new() } else { format!("{why}, ") };
+        return format!("{why}{desired} instead of {}@{}", cell(&withheld.name), withheld.version);
+    }
     let update = match config.desired.as_ref().filter(|desired| desired.name == withheld.name) {
         Some(desired) if desired.version == withheld.version => "update of its settings".to_owned(),
         Some(_) => format!("update to {}", withheld.version),
@@ -167,6 +177,12 @@ pub(super) mod tests {
             (config(ConfigCondition::Quarantined, "edge", 2), "edge@2, update of its settings blocked"),
             (config(ConfigCondition::Failed, "core", 1), "edge@2, update to core@1 failed"),
             (config(ConfigCondition::Waiting, "edge", 3), "edge@2, update to 3 waiting"),
+            (config(ConfigCondition::Applying, "edge", 3), "applying, edge@2 instead of edge@3"),
+            (config(ConfigCondition::Offline, "edge", 3), "offline, edge@2 instead of edge@3"),
+            (
+                AgentConfig { desired: None, withheld: None, ..config(ConfigCondition::Quarantined, "edge", 3) },
+                "stranded on a quarantined version",
+            ),
             (AgentConfig { desired: None, ..config(ConfigCondition::Held, "edge", 1) }, "update to edge@1 held"),
         ] {
             assert_eq!(config_status_text(&config), format!("applied ({expected})"));

@@ -1,7 +1,7 @@
 //! `ampora apply`: makes the cluster's configurations and groups match the files in a directory.
 //!
-//! A dry run first returns the necessary changes and their effect. The command prints them, and then makes exactly
-//! these changes, all or none.
+//! A dry run first returns the necessary changes and their diffs. The command prints them, makes exactly these changes,
+//! all or none, and prints their effect.
 
 use std::path::PathBuf;
 
@@ -74,38 +74,44 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
     let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() }).body(&body);
     let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?;
+    let refusal = check_plan(&plan.body, &args).err();
+    let is_applied = !args.effect.dry_run && refusal.is_none() && !plan.body.changes.is_empty();
     if context.output.is_human_readable() {
-        print(&plan_text(&plan.body, &layout))?;
+        print(&plan_text(&plan.body, &layout, if is_applied { Run::Real } else { Run::Dry }))?;
     } else {
         plan.body.skipped.iter().for_each(|skipped| print_note(&skipped_line(skipped)));
     }
-    let affected = plan.body.effect.changed + plan.body.effect.unmanaged;
+    if let Some(error) = refusal {
+        return Err(error);
+    }
+    if !is_applied {
+        plan.body.dry_run = args.effect.dry_run;
+        plan.json["dry_run"] = args.effect.dry_run.into();
+        return context.show(&plan, RESULT);
+    }
+    // With these ids, the node rejects the request if it needs any change that was not printed.
+    body.planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
+    let response = context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await?;
+    if context.output.is_human_readable() {
+        print(&effect::text(&response.body.effect, Run::Real))?;
+    }
+    context.show(&response, RESULT)
+}
+
+/// Refuses a plan that affects too many agents, or that deletes all groups by mistake.
+fn check_plan(plan: &ApplyResult, args: &ApplyArgs) -> Result<(), CliError> {
+    let affected = plan.effect.changed + plan.effect.unmanaged;
     if let Some(max) = args.effect.max_affected.filter(|max| affected > *max) {
         return Err(CliError::Failed(format!(
             "nothing was changed: {} would be affected, and --max-affected allows {max}\ncode: too_many_affected",
             agents_text(affected)
         )));
     }
-    let changes = &plan.body.changes;
     let groups_dir = args.directory.join(GROUPS);
     // Without this folder, the only possible change to a group is its deletion by `--prune`.
-    if !groups_dir.is_dir() && changes.iter().any(|change| change.kind == PlannedKind::Group) {
+    if !groups_dir.is_dir() && plan.changes.iter().any(|change| change.kind == PlannedKind::Group) {
         let message = "the folder is missing: to delete all groups, create it empty";
         return Err(invalid(&groups_dir, message).into());
-    }
-    if args.effect.dry_run || changes.is_empty() {
-        plan.body.dry_run = args.effect.dry_run;
-        plan.json["dry_run"] = args.effect.dry_run.into();
-        return context.show(&plan, RESULT);
-    }
-    // With these ids, the node rejects the request if it needs any change that was not printed.
-    body.planned = Some(changes.iter().map(|change| change.id.clone()).collect());
-    let response = context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await?;
-    context.show(&response, RESULT)?;
-    // Agents may have come or gone since the dry run.
-    let [announced, actual] = [&plan, &response].map(|reply| effect::text(&reply.body.effect, Run::Real));
-    if context.output.is_human_readable() && actual != announced {
-        print(&actual)?;
     }
     Ok(())
 }
@@ -190,8 +196,9 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     Some(error_at(path, position, &error.detail))
 }
 
-/// Formats the answer to the dry run: the changes, the skipped groups and the effect.
-fn plan_text(plan: &ApplyResult, layout: &Layout) -> String {
+/// Formats the answer to the dry run: the changes, the skipped groups and the effect. Before a real run, the effect is
+/// left to the answer of that run, apart from its diffs.
+fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
     let ApplyResult { changes, skipped, unchanged, effect, .. } = plan;
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
     lines.extend(skipped.iter().map(skipped_line));
@@ -203,7 +210,11 @@ fn plan_text(plan: &ApplyResult, layout: &Layout) -> String {
     });
     // Even without changes, a note may say that something was not compared.
     let has_effect = !changes.is_empty() || *effect != Effect::default();
-    lines.join("\n") + "\n" + &effect::optional_text(has_effect.then_some(effect), Run::Dry)
+    let effect = match run {
+        Run::Dry => effect::optional_text(has_effect.then_some(effect), run),
+        Run::Real => effect::diffs_text(effect),
+    };
+    lines.join("\n") + "\n" + &effect
 }
 
 fn skipped_line(SkippedGroup { group, reason }: &SkippedGroup) -> String {
@@ -215,7 +226,7 @@ fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
     let [action, kind, name] = [change.action.as_str(), change.kind.as_str(), &change.name].map(cell);
     let mut lines = vec![match change.affected {
         0 => format!("{action} {kind} {name}"),
-        agents => format!("{action} {kind} {name} ({})", agents_text(agents)),
+        agents => format!("{action} {kind} {name} (another configuration for {})", agents_text(agents)),
     }];
     lines.extend(change.details.iter().map(|detail| format!("  {}", cell(detail))));
     lines.extend(change.findings.iter().filter_map(|finding| {

@@ -62,6 +62,9 @@ pub struct RevertArgs {
     to: Option<String>,
     #[command(flatten)]
     effect: EffectArgs,
+    /// Do not ask for confirmation if there is no previous version, so that agents would become unmanaged
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     pub(super) file: FileArgs,
 }
@@ -128,8 +131,23 @@ pub(super) async fn lift(context: &CommandContext, args: LiftArgs) -> Result<(),
 /// Returns a group to an earlier version.
 pub(super) async fn revert(context: &CommandContext, args: RevertArgs) -> Result<(), CliError> {
     let ChangeQuery { dry_run, max_affected, .. } = args.effect.query();
+    if !args.effect.dry_run && !args.yes && args.to.is_none() && max_affected.is_none() {
+        confirm_if_unassigned(context, &args.name).await?;
+    }
     let call = REVERT_GROUP.at([&args.name]).query(&RevertQuery { dry_run, max_affected, to: args.to });
     context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
+}
+
+/// Asks before a revert takes the assignment away from a group that has agents.
+async fn confirm_if_unassigned(context: &CommandContext, name: &str) -> Result<(), CliError> {
+    let query = RevertQuery { dry_run: Some(true), ..RevertQuery::default() };
+    let group = context.client.call(REVERT_GROUP.at([name]).query(&query)).await?.body;
+    if group.configuration.is_none() && group.matched > 0 {
+        print_note(effect::optional_text(group.effect.as_ref(), Run::Dry).trim_end());
+        print_note(&format!("hint: `ampora groups revert {name} --to VERSION` assigns an earlier version instead"));
+        bulk::ask(context, format!("{name} has no previous version, so nothing would be assigned to it"), "--yes")?;
+    }
+    Ok(())
 }
 
 /// Deletes a group. A dry run comes first, because the answer to the deletion has no body.

@@ -168,6 +168,15 @@ fn put_reports_how_many_agents_match_and_change() {
 }
 
 #[test]
+fn a_put_that_only_replaces_a_rollout_is_a_change() {
+    let state = RolloutState::Replaced;
+    let ended = EndedRollout { rollout: "7".to_owned(), started_by: "ada".into(), group: "g".into(), state };
+    let after = |ends| Group { effect: Some(Effect { ends, ..Effect::default() }), ..group() };
+    assert!(is_unchanged(&group(), &after(Vec::new())));
+    assert!(!is_unchanged(&group(), &after(vec![ended])));
+}
+
+#[test]
 fn warnings_come_last() {
     let group = Group { warnings: Some(vec!["agents decide".to_owned()]), ..group() };
     let dry_run = dry_run_text(&group).replace(DRY_RUN_NOTICE, "");
@@ -188,9 +197,9 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         agents: 1,
         failures: 1,
         hash: "hash3".to_owned(),
-        message: String::new(),
+        message: "Agent exited unexpectedly\ninvalid keys: timeuot\n".to_owned(),
         name: "edge".into(),
-        reason: "no".to_owned(),
+        reason: "1 agent failed: invalid keys: timeuot".to_owned(),
         since: A_MINUTE_AGO.to_owned(),
         version: 3,
     };

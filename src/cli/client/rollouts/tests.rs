@@ -22,7 +22,7 @@ fn rollout() -> Rollout {
         counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
         effect: None,
         ended_at: None,
-        failures: vec![RolloutFailure { agents: 2, examples, message: "no such exporter".to_owned() }],
+        failures: vec![RolloutFailure { agents: 2, examples, message: "no such exporter:\notlp/typo\n".to_owned() }],
         from: Some(version(1)),
         group: "prod".into(),
         id: "42".to_owned(),
