@@ -47,7 +47,10 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
-    assert_contains(&apply(&node, &first, "--dry-run").ok(), &["create group prod (another configuration for 1 agent)", "nothing was changed"]);
+    assert_contains(
+        &apply(&node, &first, "--dry-run").ok(),
+        &["create group prod (another configuration for 1 agent)", "nothing was changed"],
+    );
     assert_contains(&apply(&node, &first, "--max-affected 0").failed(1), &["too_many_affected"]);
     assert_contains(&apply(&node, &first, "--max-affected 1").ok(), &["applied 2 changes"]);
     let offer = eventually("the offer", || agent.send_heartbeat().remote_config);

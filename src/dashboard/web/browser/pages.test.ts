@@ -57,7 +57,7 @@ it('a rollout is paused, resumed and rolled back, and a quarantined version is r
   await press(page, 'Pause', 'Resume…', /^Resume$/, 'Roll back…', /^Roll back$/)
   await node.hasAgents(0, 'configuration=node-agent@2')
   await open(page, '/groups')
-  await press(page, 'Revert to gateway@1…', /^Revert to gateway@1$/)
+  await press(page, 'Give up gateway@2…', /^Revert to gateway@1$/)
   await node.hasAgents(24, 'role=gateway, config=current')
 })
 

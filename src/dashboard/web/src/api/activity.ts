@@ -1,4 +1,4 @@
-import { infiniteQueryOptions } from '@tanstack/react-query'
+import { infiniteQueryOptions, queryOptions } from '@tanstack/react-query'
 import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
@@ -18,5 +18,17 @@ export const activityQuery = (filter: ActivityFilter) =>
     initialPageParam: undefined as string | undefined,
     getNextPageParam: (last) => last.continue ?? undefined,
     maxPages: 20,
+    ...BY_EVENTS,
+  })
+
+/** The changes that skipped a plan in an emergency, from this time on. */
+export const emergenciesQuery = (since: string) =>
+  queryOptions({
+    queryKey: ['activity', 'emergencies', since],
+    queryFn: async () => {
+      const query = { kind: 'change', since, limit: PAGE }
+      const { items } = await unwrap(api.GET('/api/v1/activity', { params: { query } }))
+      return items.filter(({ action }) => action === 'change.now')
+    },
     ...BY_EVENTS,
   })

@@ -29,6 +29,18 @@ export const memberCountsQuery = (group: string) =>
     ...BY_EVENTS,
   })
 
+/** The number of a group's members that a selector matches. */
+export const matchingMembersQuery = (group: string, selector: string) =>
+  queryOptions({
+    queryKey: ['agents', 'counts', { group, selector }],
+    queryFn: async ({ signal }) => {
+      const members = printFilter([is('group', group)])
+      const query = { filter: selector === '*' ? members : `${members}, (${selector})`, by: 'state' }
+      return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).total
+    },
+    ...BY_EVENTS,
+  })
+
 /** A complete term to add or, if `term` is missing, a key that still needs a value. */
 export interface Suggestion {
   key: string

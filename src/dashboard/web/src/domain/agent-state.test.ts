@@ -9,6 +9,7 @@ it('names the version that an agent does not get, instead of blaming the one tha
   expect(configStatus({ why: 'waiting', desired: null, withheld: edge(4) }).label).toBe('Update to edge@4 waiting')
   expect(configStatus({ why: 'failed', desired, withheld: edge(3) }).label).toBe('Update failed')
   expect(configStatus({ why: 'failed', desired, withheld: null }).label).toBe('Failed')
+  expect(configStatus({ why: 'quarantined', desired: null, withheld: null }).label).toBe('Stranded')
 })
 
 describe('the summary of an error', () => {
@@ -19,6 +20,10 @@ describe('the summary of an error', () => {
     for (const middle of ['Collector log tail:\nError: failed to get config:\n', '[... cut ...]']) {
       expect(errorSummary(`${exit}\n${middle}\n${cause}\n`)).toBe(`${cause} (${exit})`)
     }
+  })
+
+  it('omits a log that names no cause', () => {
+    expect(errorSummary(`${exit}\n[... cut ...]\n{"msg":"Everything is ready"}`)).toBe(exit)
   })
 
   it('leaves other errors as they are', () => {

@@ -20,7 +20,9 @@ it('says that nothing changes only if no agent is affected', () => {
   expect(texts({})).toEqual(['No agent gets another configuration.'])
   expect(texts({ offline: 1 })).toEqual(['1 disconnected agent gets another configuration after reconnecting.'])
   expect(texts({ changed: 1, at_once: 1 })).toEqual(['1 agent gets another configuration at once.'])
-  expect(texts({ changed: 9, at_once: 2 })).toEqual(['9 agents get another configuration, 2 of them at once.'])
+  expect(texts({ changed: 9, at_once: 2 })).toEqual([
+    '9 agents get another configuration, 2 of them without waiting for a stage.',
+  ])
 })
 
 it('names the groups that lose agents', () => {
@@ -30,9 +32,15 @@ it('names the groups that lose agents', () => {
     { from: 'lab', to: null, agents: 1 },
   ]
   expect(texts({ unmanaged: 145, moved })).toEqual([
-    expect.stringContaining('145 agents lose their assignment.'),
+    expect.stringContaining('145 agents become unmanaged'),
     'new takes 120 agents from prod-nodes and 24 from prod-gateways.',
     'No group is left for 1 agent from lab.',
+  ])
+})
+
+it('names agents that lose their group once', () => {
+  expect(texts({ unmanaged: 3, moved: [{ from: 'lab', to: null, agents: 3 }] })).toEqual([
+    '3 agents become unmanaged and keep their configuration, because no group takes them from lab.',
   ])
 })
 
@@ -42,7 +50,7 @@ it('names rollouts, destinations, collectors and notes', () => {
     starts: [{ ...START, plan: 'staged', plan_of: '52' }],
     destinations: { added: ['a:443', 'b:443'], removed: ['c:443'] },
     deleted_collectors: ['shop/agent'],
-    notes: ['Hidden values were not compared.'],
+    notes: ['hidden values were not compared', 'edge@3 is quarantined.'],
   }
   expect(texts(effect).slice(1)).toEqual([
     'Rollout 52 in prod, which ada started, is replaced.',
@@ -51,6 +59,7 @@ it('names rollouts, destinations, collectors and notes', () => {
     'Agents stop sending data to c:443.',
     'The Kubernetes operator deletes shop/agent.',
     'Hidden values were not compared.',
+    'edge@3 is quarantined.',
   ])
 })
 

@@ -1,6 +1,6 @@
 /** The effect of a change in words. */
 import type { Effect } from '~/api/types'
-import { agents, count, listed, plannedTime, plural, versionName } from './format'
+import { agents, count, listed, plannedTime, plural, sentence, versionName } from './format'
 import type { Tone } from './tones'
 
 export interface EffectLine {
@@ -23,15 +23,27 @@ const ENDS: Record<string, string> = {
 
 const line = (tone: Tone, text: string): EffectLine => ({ tone, text })
 
-function agentLines({ changed, at_once, offline, unmanaged }: Effect): EffectLine[] {
+/** Returns the group that the unmanaged agents leave, if they end up in none and no other agent moves. */
+const abandoningGroup = ({ moved: [move, ...others], unmanaged }: Effect) =>
+  !others.length && move?.to === null && move.agents === unmanaged ? move.from : null
+
+function agentLines(effect: Effect): EffectLine[] {
+  const { changed, at_once, offline, unmanaged } = effect
   const lines: EffectLine[] = []
   if (changed > 0) {
-    const pace = !at_once ? '' : at_once < changed ? `, ${count(at_once)} of them at once` : ' at once'
+    const pace = !at_once
+      ? ''
+      : at_once < changed
+        ? `, ${count(at_once)} of them without waiting for a stage`
+        : ' at once'
     lines.push(line('busy', `${plural(changed, 'agent gets', 'agents get')} another configuration${pace}.`))
   }
   if (unmanaged > 0) {
-    const who = plural(unmanaged, 'agent loses its assignment. It keeps', 'agents lose their assignment. They keep')
-    lines.push(line('warn', `${who} the current configuration, and Ampora no longer manages it.`))
+    const [their, them] = unmanaged === 1 ? ['its', 'it'] : ['their', 'them']
+    const who = plural(unmanaged, 'agent becomes unmanaged and keeps', 'agents become unmanaged and keep')
+    const from = abandoningGroup(effect)
+    const cause = from ? `, because no group takes ${them} from ${from}` : ''
+    lines.push(line('warn', `${who} ${their} configuration${cause}.`))
   }
   if (offline > 0) {
     const who = plural(offline, 'disconnected agent gets', 'disconnected agents get')
@@ -69,12 +81,12 @@ export function effectLines(effect: Effect): EffectLine[] {
   const naming = (lead: string, names: string[]) => (names.length ? [line('warn', `${lead} ${listed(names)}.`)] : [])
   return [
     ...agentLines(effect),
-    ...moveLines(effect),
+    ...(abandoningGroup(effect) ? [] : moveLines(effect)),
     ...rolloutLines(effect),
     ...naming('Agents start sending data to', destinations.added),
     ...naming('Agents stop sending data to', destinations.removed),
     ...naming('The Kubernetes operator deletes', deleted_collectors),
-    ...notes.map((note) => line('warn', note)),
+    ...notes.map((note) => line('warn', sentence(note))),
   ]
 }
 

@@ -3,13 +3,15 @@ import { progressText, sharesOf, stageSizes } from './rollout'
 
 it('counts unhealthy agents as failed, in the text and in the bar', () => {
   const counts = { agents: 24, confirmed: 20, failed: 1, unhealthy: 2, silent: 0 }
-  expect(progressText(counts)).toBe('20 of 24 agents confirmed, 3 failed')
+  expect(progressText(counts)).toBe('20 of 24 agents confirmed, 3 failed (2 unhealthy)')
   expect(sharesOf({ counts, state: 'running' }).map(({ count }) => count)).toEqual([20, 3, 0, 1])
 })
 
-it('estimates the sizes of stages only if all are percentages', () => {
+it('estimates the sizes of stages as far as the matches of their selectors are known', () => {
   expect(stageSizes([{ percent: 2 }, { percent: 25 }, { percent: 100 }], 1_240)).toEqual([25, 285, 930])
-  expect(stageSizes([{ selector: 'canary=yes' }, { percent: 100 }], 1_240)).toBeUndefined()
+  const stages = [{ selector: 'canary=yes' }, { percent: 2 }, { percent: 100 }]
+  expect(stageSizes(stages, 1_240, [40])).toEqual([40, 0, 1_200])
+  expect(stageSizes(stages, 1_240)).toEqual([undefined, undefined, undefined])
 })
 
 it('takes the agents that lose data out of the confirmed ones', () => {

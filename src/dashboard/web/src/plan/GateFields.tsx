@@ -27,8 +27,8 @@ export const GateFields = ({ draft: { gates, requiresData, onGate }, errors, onC
         ))}
       </div>
       <p className="quiet">
-        A limit is this share of the agents covered so far, but at least <code>rollout.quarantine_failures</code>. In a
-        stage with fewer than the minimum of agents, one failure is enough.
+        A limit is this share of the agents covered so far, but by default at least three agents. In a stage with fewer
+        than the minimum of agents, one failure is enough.
       </p>
       <Checkbox
         label="Require evidence that data arrives"

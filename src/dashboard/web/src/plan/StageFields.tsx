@@ -1,6 +1,7 @@
 import { ActionIcon, NativeSelect, TextInput } from '@mantine/core'
 import { IconPlus, IconTrash } from '@tabler/icons-react'
 import { Link } from '@tanstack/react-router'
+import type { ReactNode } from 'react'
 import type { RolloutPreview } from '~/api/types'
 import { agents, count } from '~/domain/format'
 import { Section } from '~/ui/Section'
@@ -10,6 +11,8 @@ import classes from './Plan.module.css'
 
 interface Props extends FieldsProps {
   preview?: RolloutPreview
+  /** Shows the size of a stage if there is no preview. */
+  sizeOf?: (index: number) => ReactNode
 }
 
 const ADVANCE = [
@@ -30,7 +33,7 @@ export const StageFields = (props: Props) => (
           <th>Percentage or selector</th>
           <th>Soak time</th>
           <th>Then</th>
-          {!props.isStanding && <th>Agents it would add now</th>}
+          <th>Agents it would add now</th>
           <th>
             <span className="unseen">Actions</span>
           </th>
@@ -45,7 +48,7 @@ export const StageFields = (props: Props) => (
   </Section>
 )
 
-function StageRow({ draft: { stages }, errors, preview, isStanding, onChange, index }: Props & { index: number }) {
+function StageRow({ draft: { stages }, errors, preview, sizeOf, onChange, index }: Props & { index: number }) {
   const stage = stages[index]!
   const title = `stage ${index + 1}`
   const isLast = index === stages.length - 1
@@ -94,11 +97,9 @@ function StageRow({ draft: { stages }, errors, preview, isStanding, onChange, in
           onChange={(event) => change({ isManual: event.currentTarget.value === 'manual' })}
         />
       </td>
-      {!isStanding && (
-        <td>
-          <div className={classes.preview}>{added ? <AddedAgents stage={added} /> : '–'}</div>
-        </td>
-      )}
+      <td>
+        <div className={classes.preview}>{added ? <AddedAgents stage={added} /> : (sizeOf?.(index) ?? '–')}</div>
+      </td>
       <td>
         {stages.length < STAGES_MAX && (
           <ActionIcon

@@ -32,7 +32,7 @@ export type FieldErrors = Record<string, string>
 export interface FieldsProps {
   draft: PlanDraft
   errors: FieldErrors
-  /** Whether this is the plan of a group, which has neither a start time nor a preview. */
+  /** Whether this is the plan of a group, which has no start time. */
   isStanding?: boolean
   onChange: (change: Partial<PlanDraft>) => void
 }

@@ -5,13 +5,14 @@ import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { Group } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { QuarantineNote } from '~/changes/QuarantineNote'
-import { capitalize, plural, versionName } from '~/domain/format'
+import { capitalize, duration, plural, sentence, versionName } from '~/domain/format'
 import { openQuarantine, runningVersion } from '~/domain/group'
 import { isOpen, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
 import { RoleButton } from '~/session/RoleButton'
 import { FleetBar } from '~/ui/FleetBar'
 import { LinkButton } from '~/ui/LinkButton'
 import { Note } from '~/ui/Note'
+import { useNow } from '~/ui/Time'
 import classes from './GroupPage.module.css'
 
 /** Everything about a group that is under way or needs a decision. */
@@ -20,7 +21,7 @@ export function Banners({ group }: { group: Group }) {
   return (
     <div className={classes.banners}>
       {quarantine && <QuarantineNote group={group} quarantine={quarantine} />}
-      {group.latest_rollout && <RolloutNote id={group.latest_rollout} />}
+      {group.latest_rollout && <RolloutNote id={group.latest_rollout} hasSettled={!group.next} />}
       <HeldNote group={group} />
       {group.warnings?.map((warning) => (
         <Note key={warning} tone="warn" title={capitalize(warning)} />
@@ -30,7 +31,7 @@ export function Banners({ group }: { group: Group }) {
 }
 
 /** The latest rollout, while it is open or if it has stranded agents. */
-function RolloutNote({ id }: { id: string }) {
+function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
   const rollout = useQuery(rolloutQuery(id)).data
   if (!rollout) return null
   const link = (
@@ -42,16 +43,23 @@ function RolloutNote({ id }: { id: string }) {
   if (!isOpen(rollout)) return null
   const { tone, label } = rolloutView(rollout)
   const state = [label.toLowerCase(), stagePosition(rollout)].filter(Boolean).join(' ')
+  const isSoaking = rollout.state === 'soaking'
+  const title =
+    isSoaking && hasSettled
+      ? `${versionName(rollout.to)} has settled, and the gates still watch it`
+      : `The rollout of ${versionName(rollout.to)} is ${state}`
   return (
-    <Note tone={tone} title={`The rollout of ${versionName(rollout.to)} is ${state}`} actions={link}>
+    <Note tone={tone} title={title} actions={link}>
       <p>
         {progressText(rollout.counts)}. Started by {rollout.started_by}.{' '}
-        {rollout.reason && capitalize(rollout.reason).replace(/\.?$/, '.')}
+        {isSoaking && rollout.until && <TimeLeft until={rollout.until} />} {rollout.reason && sentence(rollout.reason)}
       </p>
       <FleetBar shares={sharesOf(rollout)} />
     </Note>
   )
 }
+
+const TimeLeft = ({ until }: { until: string }) => `About ${duration((Date.parse(until) - useNow()) / 1000)} left.`
 
 /** Offers the rollout that releases the agents that are held after a restore. */
 function HeldNote({ group }: { group: Group }) {

@@ -1,7 +1,9 @@
-import { useInfiniteQuery } from '@tanstack/react-query'
+import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
+import { emergenciesQuery } from '~/api/activity'
 import { rolloutsQuery } from '~/api/rollouts'
-import type { Group, Rollout } from '~/api/types'
+import { SCOPE } from '~/api/scope'
+import type { Activity, Group, Rollout } from '~/api/types'
 import { versionName } from '~/domain/format'
 import events from '~/ui/Events.module.css'
 import { Loaded } from '~/ui/Loaded'
@@ -11,23 +13,38 @@ import { Time } from '~/ui/Time'
 const SHOWN = 8
 
 const ENDINGS: Partial<Record<Rollout['state'], string>> = {
-  succeeded: 'was rolled out',
+  succeeded: 'succeeded',
   rolled_back: 'was rolled back',
   failed: 'was rolled back, but left agents stranded',
   cancelled: 'was cancelled',
   replaced: 'was replaced',
 }
 
+/** Says that a rollout was started in an emergency. Only administrators get the reason. */
+function emergencyText({ started_at, started_by }: Rollout, emergencies: Activity[]) {
+  const entry = emergencies.find(({ at, actor }) => at === started_at && actor === started_by)
+  const reason = (entry?.after as { reason?: string } | undefined)?.reason
+  return entry ? ` in an emergency${reason ? `: ${reason}` : ''}` : ''
+}
+
 /** Returns the end and the start of a rollout. */
-function eventsOf({ id, to, state, started_at, started_by, ended_at }: Rollout) {
-  const start = { id, at: started_at, actor: started_by, text: `started the rollout of ${versionName(to)}` }
+function eventsOf(rollout: Rollout, emergencies: Activity[] = []) {
+  const { id, to, state, started_at, started_by, ended_at } = rollout
+  const text = `started the rollout of ${versionName(to)}${emergencyText(rollout, emergencies)}`
+  const start = { id, at: started_at, actor: started_by, text }
   if (!ended_at) return [start]
-  return [{ id, at: ended_at, actor: '', text: `${versionName(to)} ${ENDINGS[state] ?? 'ended'}` }, start]
+  return [
+    { id, at: ended_at, actor: '', text: `The rollout of ${versionName(to)} ${ENDINGS[state] ?? 'ended'}` },
+    start,
+  ]
 }
 
 /** The latest rollouts of a group, newest first. */
 export function History({ group: { name } }: { group: Group }) {
   const rollouts = useInfiniteQuery(rolloutsQuery({ group: name }))
+  // An emergency always uses slow start. The activity does not leave its cluster.
+  const since = rollouts.data?.slice(0, SHOWN).findLast(({ plan }) => plan === 'slow-start')?.started_at
+  const emergencies = useQuery({ ...emergenciesQuery(since ?? ''), enabled: Boolean(since) && !SCOPE }).data
   return (
     <Section
       title="History"
@@ -40,7 +57,9 @@ export function History({ group: { name } }: { group: Group }) {
       <Loaded query={rollouts} rows={4}>
         {(found) => {
           if (!found.length) return <p className={events.none}>Nothing has been rolled out to this group.</p>
-          const latest = found.flatMap(eventsOf).sort((a, b) => b.at.localeCompare(a.at))
+          const latest = found
+            .flatMap((rollout) => eventsOf(rollout, emergencies))
+            .sort((a, b) => b.at.localeCompare(a.at))
           return (
             <ul className={events.list}>
               {latest.slice(0, SHOWN).map(({ id, at, actor, text }) => (

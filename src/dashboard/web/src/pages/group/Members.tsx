@@ -19,7 +19,7 @@ function softwareText(counts: Record<string, number> = {}) {
     .sort(([, a], [, b]) => b - a)
   const named = versions
     .slice(0, VERSIONS_SHOWN)
-    .map(([version, number], index) => `${count(number)} on ${index ? '' : 'version '}${version}`)
+    .map(([version, number], index) => `${count(number)} on ${index ? '' : 'collector '}${version}`)
   const others = versions.slice(VERSIONS_SHOWN).reduce((sum, [, number]) => sum + number, 0)
   return [...named, ...(others ? [`${count(others)} on others`] : [])].join(', ')
 }

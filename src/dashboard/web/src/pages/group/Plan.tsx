@@ -1,8 +1,10 @@
 import { useDisclosure } from '@mantine/hooks'
+import { useQuery } from '@tanstack/react-query'
+import { rolloutQuery } from '~/api/rollouts'
 import type { Group, GroupPlan } from '~/api/types'
-import { agents, count } from '~/domain/format'
 import { PACES } from '~/domain/group'
-import { DEFAULT_GATES, stageName, stageRules, stageSizes, windowText } from '~/domain/rollout'
+import { DEFAULT_GATES, stageName, stageRules, windowText } from '~/domain/rollout'
+import { StageSize } from '~/plan/StageSize'
 import { Section } from '~/ui/Section'
 import cards from '~/ui/Stages.module.css'
 import { EditLink } from './EditLink'
@@ -20,8 +22,9 @@ function rulesText({ gates, on_gate, window }: Omit<GroupPlan, 'stages'>) {
 /** The plan that every change of the group follows. */
 export function Plan({ group }: { group: Group }) {
   const [isEditing, { open, close }] = useDisclosure(false)
-  const { plan, pace, matched } = group
-  const sizes = stageSizes(plan?.stages ?? [], matched)
+  const { plan, pace, rollout } = group
+  const stages = useQuery({ ...rolloutQuery(rollout ?? ''), enabled: Boolean(rollout) }).data?.stages ?? []
+  const hasOwnPlan = stages.length > 0 && stages.map(stageRules).join() !== plan?.stages.map(stageRules).join()
   return (
     <Section
       title="Rollout plan"
@@ -38,11 +41,7 @@ export function Plan({ group }: { group: Group }) {
               <li key={index}>
                 <header>
                   <h3 className="clip">{stageName(stage, index)}</h3>
-                  {sizes && (
-                    <span className="quiet">
-                      about {index ? `${count(sizes[index]!)} more` : agents(sizes[index]!)}
-                    </span>
-                  )}
+                  <StageSize group={group} stages={plan.stages} index={index} />
                 </header>
                 <p className="quiet">{stageRules(stage)}</p>
               </li>
@@ -55,6 +54,7 @@ export function Plan({ group }: { group: Group }) {
           )}
         </ol>
         {plan && <p className={classes.remark}>{rulesText(plan)}</p>}
+        {hasOwnPlan && <p className={classes.remark}>The open rollout follows a plan of its own instead.</p>}
       </div>
       {isEditing && <PlanDialog group={group} onClose={close} />}
     </Section>

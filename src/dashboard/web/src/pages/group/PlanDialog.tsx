@@ -9,6 +9,7 @@ import { GateFields } from '~/plan/GateFields'
 import form from '~/plan/Plan.module.css'
 import { ScheduleFields } from '~/plan/ScheduleFields'
 import { StageFields } from '~/plan/StageFields'
+import { StageSize } from '~/plan/StageSize'
 
 const STAGED = {
   value: 'staged',
@@ -45,7 +46,10 @@ export function PlanDialog({ group, onClose }: { group: Group; onClose: () => vo
             <PaceFields value={kind} extra={STAGED} onChange={setKind} />
             {kind === 'staged' && (
               <div className={form.form}>
-                <StageFields {...fields} isStanding />
+                <StageFields
+                  {...fields}
+                  sizeOf={(index) => <StageSize group={group} stages={plan.stages} index={index} />}
+                />
                 <div className={form.columns}>
                   <GateFields {...fields} />
                   <ScheduleFields {...fields} isStanding />
