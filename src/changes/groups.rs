@@ -67,7 +67,9 @@ fn normalize_addresses(addresses: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, Change
         let is_name =
             !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
         let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        (is_name || ipv6.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())) && port.parse::<NonZeroU16>().is_ok()
+        // A port with a sign or a leading zero would never equal that of a destination.
+        let is_port = port.parse::<NonZeroU16>().is_ok_and(|number| number.to_string() == port);
+        (is_name || ipv6.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())) && is_port
     };
     if let Some(index) = addresses.iter().position(|address| !is_valid(address)) {
         let detail = "an address must be HOST or HOST:PORT, without a scheme or a path";

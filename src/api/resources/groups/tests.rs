@@ -236,3 +236,15 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     request.json(&named).send().await.ok(201);
     assert_eq!(warnings(&body).await, json!([]));
 }
+
+#[tokio::test]
+async fn addresses_are_hosts_with_or_without_a_port() {
+    let app = TestApp::new();
+    let body = |addresses: Value| json!({"selector": "env=prod", "addresses": addresses});
+    let group = put_group(&app, "prod", body(json!(["GW.example", "[::1]", "gw.example", "gw:4317"]))).await.ok(201);
+    assert_eq!(group["addresses"], json!(["[::1]", "gw.example", "gw:4317"]));
+    for bad in ["", "https://gw", "gw/path", "gw:", "gw:0", "gw:65536", "gw:+1", "::1", "me@gw"] {
+        let problem = put_group(&app, "prod", body(json!(["gw", bad]))).await.problem(422, "validation_failed");
+        assert_eq!(problem["errors"][0]["pointer"], "/addresses/1", "{bad}");
+    }
+}
