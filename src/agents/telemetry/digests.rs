@@ -70,7 +70,8 @@ async fn exchange(server: &Arc<AgentServer>, fleet: Fleet, was_in_use: bool) -> 
         .telemetry
         .logs
         .retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
-    let has_telemetry = fleet.groups(None).any(|group| group.telemetry);
+    // Agents go on reporting while a rollout switches telemetry off.
+    let has_telemetry = fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
     let summing = {
         let (server, fleet) = (Arc::clone(server), fleet.clone());
         heavy(move || {

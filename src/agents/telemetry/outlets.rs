@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::destinations::{self, Outlets};
-use ampora_collector::variables;
-use ampora_proto::config::decode_files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ReleaseId;
 use lru::LruCache;
 use parking_lot::Mutex;
 
+use crate::offers::read_files;
 use crate::server::AgentServer;
 
 /// The maximum number of cached releases. A group runs one or two at a time.
@@ -57,13 +56,9 @@ pub(super) async fn load(server: &AgentServer, fleet: &Fleet, id: Option<Release
         return Arc::clone(outlets);
     }
     let reading = async {
-        let release = Arc::clone(fleet.release(id)?);
-        let body = server.consensus.read_body(release.reference.template).await.ok()??;
-        let parse = move || {
-            let files = variables::render(&decode_files(body.into()).ok()?, &release.variables).ok()?;
-            Some(destinations::outlets(&files))
-        };
-        heavy(parse).await.ok()?
+        let hash = fleet.release(id)?.reference.hash;
+        let files = read_files(hash, &server.consensus).await.ok()?;
+        heavy(move || destinations::outlets(&files)).await.ok()
     };
     let Some(outlets) = reading.await.map(Arc::new) else { return Arc::default() };
     cache.lock().put(id, Arc::clone(&outlets));

@@ -50,6 +50,8 @@ struct Watched {
     track: Track,
     /// The time at which the track began.
     since: WallTime,
+    /// Whether the agent was asked before the track began, and so may have exported unseen.
+    was_asked_before: bool,
     /// The time of this node's last offer.
     offered_at: Option<WallTime>,
     /// The arrival of the last export.
@@ -77,6 +79,7 @@ impl Tracks {
             Box::new(Watched {
                 track,
                 since: now,
+                was_asked_before: true,
                 offered_at: None,
                 heard_at: None,
                 losing_since: None,
@@ -138,9 +141,17 @@ impl Watched {
 /// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
 pub(crate) fn note_offer(server: &AgentServer, uid: InstanceUid, offers_telemetry: bool) {
     let (tracks, at) = (&server.telemetry.tracks, server.clock.wall_time() - CLOCK_SLACK_MS);
+    let is_first = offers_telemetry && !is_asked(&server.consensus.view().fleet, uid);
     if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
-        tracks.update(uid, at, |watched| watched.offered_at = Some(at));
+        tracks.update(uid, at, |watched| {
+            watched.offered_at = Some(at);
+            watched.was_asked_before &= !is_first;
+        });
     }
+}
+
+fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
+    fleet.agent_record(uid).is_some_and(|record| record.sent_telemetry())
 }
 
 fn owned<'a>(server: &AgentServer, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
@@ -189,9 +200,9 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 /// for each agent.
 pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) -> Digest {
     let (tracks, now) = (&server.telemetry.tracks, server.clock.wall_time());
-    let is_asked = |uid: &InstanceUid| owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry());
+    let is_due = |uid: &InstanceUid| owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry());
     if has_telemetry {
-        server.registry.uids().into_iter().filter(is_asked).for_each(|uid| tracks.update(uid, now, |_| ()));
+        server.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
     let mut digest = Digest::default();
     for shard in &tracks.0 {
@@ -242,14 +253,41 @@ pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Opt
 pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> Evidence {
     let now = server.clock.wall_time();
     let recorded = now - age_ms;
+    // The gate waits for the first export of an agent that may have reported before, and for no other.
+    let unheard =
+        |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), WallTime::ZERO, now);
     let known = server.telemetry.tracks.read(uid, |watched| {
+        if watched.heard_at.is_none() {
+            return unheard(watched.was_asked_before.then_some(watched.since));
+        }
         // The collector may have restarted before the fleet recorded the offer, so the time of sending counts.
         let sent =
             watched.offered_at.filter(|sent| (recorded - OFFER_LAG_MS..recorded + CLOCK_SLACK_MS).contains(sent));
         watched.track.evidence(sent.unwrap_or(recorded), now)
     });
-    known.unwrap_or_else(|| {
-        let is_asked = server.consensus.view().fleet.agent_record(uid).is_some_and(|it| it.sent_telemetry());
-        Evidence::none(if is_asked { now } else { WallTime::ZERO }, recorded, now)
-    })
+    known.unwrap_or_else(|| unheard(is_asked(&server.consensus.view().fleet, uid).then_some(now)))
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_flow::{Canary, Change, Verdict, verdict};
+
+    use super::*;
+    use crate::testing::{TestNodes, run};
+
+    #[test]
+    fn the_gate_waits_for_an_agent_that_has_just_arrived_but_not_for_one_that_is_first_asked() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let (server, [arrived, first_asked]) = (nodes.node(1), [1, 2].map(InstanceUid::from_u128));
+            server.telemetry.tracks.update(arrived, server.clock.wall_time() - 10_000, |_| ());
+            note_offer(server, arrived, false);
+            note_offer(server, first_asked, true);
+            let verdict_of = |uid| {
+                let canary = Canary { evidence: evidence(server, uid, 5_000), confirmed_ms_ago: Some(0) };
+                verdict(&[canary], &[], &Change::default()).verdict
+            };
+            assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NoTelemetry]);
+        });
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_changes::groups::telemetry_name;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_live::flow::{Figures, NO_GROUP, Place, SharedLoss, Standing, Tiers, Traffic};
 use ampora_live::index::AgentIndex;
@@ -13,7 +14,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::records::Role;
 use ampora_rest::flow::{
     self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FullestQueue, GroupFlow,
-    SilenceCause, SilentAgents, Telemetry, VersionMarker,
+    SilenceCause, SilentAgents, VersionMarker,
 };
 use ampora_time::WallTime;
 use ampora_view::redact;
@@ -114,11 +115,7 @@ impl Overview {
             let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
             GroupFlow {
                 name: Arc::clone(name),
-                telemetry: if fleet.group(name).is_some_and(|it| it.telemetry) {
-                    Telemetry::On
-                } else {
-                    Telemetry::Off
-                },
+                telemetry: telemetry_name(fleet.group(name).is_some_and(|it| it.telemetry)),
                 tier: depths.get(name).copied().unwrap_or(0),
                 agents: self.census.groups.get(name).copied().unwrap_or_default(),
                 signals: values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal])),
