@@ -105,11 +105,12 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid> {
-        telemetry::credential::verify(&self.server.consensus.view().fleet, enrollment::bearer_token(headers)?)
+        let presented = enrollment::bearer_token(headers)?;
+        credential::verify(&self.server.consensus.view().fleet, presented, self.server.settings.needs_token)
     }
 
     fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
-        telemetry::take(&self.server, sender, kind, body)
+        telemetry::take(&self.server, sender, kind, credential::erase(body))
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {

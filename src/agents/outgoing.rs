@@ -57,7 +57,8 @@ pub async fn build(
     let telemetry = destination.add_settings(agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        match server.offers.get(ConfigHash(hash), &server.consensus).await.map(|it| destination.complete_reader(it)) {
+        let loaded = server.offers.get(ConfigHash(hash), &server.consensus).await;
+        match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
             Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
@@ -76,6 +77,12 @@ pub async fn build(
                 tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
             }
         }
+    } else if telemetry.is_some()
+        && let Some(hash) = agent.with(|state| state.session.delivered_config())
+        && let Ok(files) = server.offers.get(ConfigHash(hash), &server.consensus).await
+    {
+        // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
+        body = destination.complete_reader(&files).filter(|it| fits_size_limit(server, &outgoing.message, it));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
 }

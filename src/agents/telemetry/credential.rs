@@ -16,28 +16,29 @@ const PREFIX: &str = "ampora_own_";
 /// The number of hexadecimal digits after the prefix: those of a uid and of a code.
 const DIGITS: usize = 2 * (16 + 32);
 
-/// Returns the credential of an agent. It consists of letters, digits and `_`.
-pub fn issue(fleet: &Fleet, uid: InstanceUid) -> String {
-    issue_for(fleet, uid, None)
-}
-
-/// Returns the credential for a connection that has presented the enrollment token with the id `token`. If that token
-/// has just been revoked, so has the credential.
-pub(crate) fn issue_for(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> String {
-    format!("{PREFIX}{}{}", uid.simple(), hex::encode(code(fleet, uid, token)))
+/// Returns the credential for a connection that has presented the enrollment token with the id `token`, if any. If that
+/// token has just been revoked, so has the credential. It consists of letters, digits and `_`.
+pub(super) fn issue(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> String {
+    let code = fleet.meta().hash_key.telemetry_code(uid, enrollment(fleet, uid, token));
+    format!("{PREFIX}{}{}", uid.simple(), hex::encode(code))
 }
 
 /// Returns the agent that a credential belongs to, unless the agent was forgotten or its enrollment token revoked.
-pub fn verify(fleet: &Fleet, token: &str) -> Option<InstanceUid> {
-    let (uid, presented) = token.strip_prefix(PREFIX)?.split_at_checked(32)?;
+///
+/// After a revocation, an agent looks as it did before its first enrollment. With `needs_token`, the credential from
+/// that time is therefore void. Without it, anybody can get an agent's credential by connecting under its uid.
+pub(crate) fn verify(fleet: &Fleet, credential: &str, needs_token: bool) -> Option<InstanceUid> {
+    let (uid, presented) = credential.strip_prefix(PREFIX)?.split_at_checked(32)?;
     let uid = InstanceUid::from_bytes(hex::FromHex::from_hex(uid).ok()?);
     let presented: [u8; 32] = hex::FromHex::from_hex(presented).ok()?;
-    (secrets::equal(&presented, &code(fleet, uid, None)) && fleet.agent_record(uid).is_some()).then_some(uid)
+    let token = enrollment(fleet, uid, None);
+    let is_genuine = secrets::equal(&presented, &fleet.meta().hash_key.telemetry_code(uid, token));
+    (is_genuine && fleet.agent_record(uid).is_some() && !(needs_token && token.is_empty())).then_some(uid)
 }
 
-/// Returns bytes that change whenever the result of [`issue_for`] does, and that tell nothing about it.
-pub(crate) fn tag(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> [u8; 4] {
-    let digest = Sha256::digest(token.unwrap_or_else(|| enrollment_token(fleet, uid)));
+/// Returns bytes that change whenever the result of [`issue`] does, and that tell nothing about it.
+pub(super) fn tag(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> [u8; 4] {
+    let digest = Sha256::new().chain_update(uid.as_bytes()).chain_update(enrollment(fleet, uid, token)).finalize();
     digest.first_chunk().copied().unwrap_or_default()
 }
 
@@ -57,22 +58,78 @@ pub(crate) fn erase(message: Bytes) -> Bytes {
     erased.map_or(message, Bytes::from)
 }
 
-fn code(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> [u8; 32] {
-    fleet.meta().hash_key.telemetry_code(uid, token.unwrap_or_else(|| enrollment_token(fleet, uid)))
-}
-
-/// Returns the id of the agent's enrollment token; empty if it has none, or the token was revoked.
-fn enrollment_token(fleet: &Fleet, uid: InstanceUid) -> &str {
-    fleet.enrollment(uid).and_then(|it| fleet.enrollment_token(&it.token)).map_or("", |token| &token.id)
+/// Returns the id of the presented token, or else of the agent's own; empty if it has none, or that was revoked.
+fn enrollment<'a>(fleet: &'a Fleet, uid: InstanceUid, presented: Option<&'a str>) -> &'a str {
+    let own = || fleet.enrollment_token(&fleet.enrollment(uid)?.token).map(|token| &*token.id);
+    presented.or_else(own).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use ampora_raft::outcome::{OpOutcome, Outcome};
+    use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, Edit, ForgetAgent, Proposal, SetLabels};
+    use ampora_raft::records::EnrollmentToken;
+    use ampora_time::WallTime;
+
     use super::*;
+    use crate::testing::{TestNodes, run};
+
+    const UID: InstanceUid = InstanceUid::from_u128(7);
+
+    async fn operate(nodes: &TestNodes, proposal: impl Into<Proposal>) {
+        let outcome = nodes.propose(proposal.into().by_operator("".into())).await;
+        assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+
+    /// Enrolls the agent with a new token, and returns its credential.
+    async fn enroll(nodes: &TestNodes, id: &str) -> String {
+        let token = EnrollmentToken {
+            id: id.into(),
+            name: id.into(),
+            hash: Sha256::digest(id).into(),
+            uses: None,
+            expires_at: None,
+            expires_at_wall: None,
+            labels: Vec::new(),
+            created_at: WallTime::ZERO,
+            created_by: "".into(),
+        };
+        operate(nodes, CreateEnrollmentToken { token }).await;
+        let server = nodes.node(1);
+        assert!(matches!(server.batches.enroll(UID, id.into(), None).await, Ok(OpOutcome::Done)));
+        issue(&server.consensus.view().fleet, UID, Some(id))
+    }
+
+    #[test]
+    fn a_credential_ends_with_its_token_and_with_its_agent() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let fleet = || nodes.node(1).consensus.view().fleet.clone();
+            let is_valid = |credential: &str, needs_token| verify(&fleet(), credential, needs_token) == Some(UID);
+            let (tokenless, first) = (issue(&fleet(), UID, None), enroll(&nodes, "first").await);
+            assert!(is_valid(&first, true) && !is_valid(&tokenless, false));
+
+            // The label keeps the agent's record beyond the revocation.
+            operate(&nodes, Edit::SetLabels(SetLabels { agent: UID, labels: vec![("a".into(), "b".into())] })).await;
+            operate(&nodes, DeleteEnrollmentToken { id: "first".into() }).await;
+            assert!(!is_valid(&first, false) && !is_valid(&tokenless, true) && is_valid(&tokenless, false));
+
+            let second = enroll(&nodes, "second").await;
+            assert!(is_valid(&second, true) && !is_valid(&first, true));
+            operate(&nodes, ForgetAgent { agent: UID, fence: None }).await;
+            assert!(!is_valid(&second, true));
+        });
+    }
+
+    #[test]
+    fn another_uid_or_token_gives_another_tag() {
+        let of = |uid, token| tag(&Fleet::default(), InstanceUid::from_u128(uid), Some(token));
+        assert!(of(1, "a") != of(2, "a") && of(1, "a") != of(1, "b"));
+    }
 
     #[test]
     fn credentials_are_erased_and_nothing_else() {
-        let credential = issue(&Fleet::default(), InstanceUid::from_u128(7));
+        let credential = issue(&Fleet::default(), UID, None);
         let text = |it: &str| format!("{PREFIX}name: Bearer {it}, {it}");
         assert_eq!(erase(text(&credential).into()), text(&format!("{PREFIX}{}", "x".repeat(DIGITS))));
     }

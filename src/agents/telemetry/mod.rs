@@ -4,7 +4,7 @@
 //! digests of their tracks, and each keeps an archive of the sums. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
 
 mod archive;
-pub mod credential;
+pub(crate) mod credential;
 mod digests;
 mod intake;
 mod logs;

@@ -1,7 +1,7 @@
 //! Asks agents for their own telemetry: tells each session what is desired, and builds the offers that it makes.
 //!
 //! A collector restarts for every offer that differs from the last. An agent therefore keeps its URL, whichever node it
-//! reaches by whichever name, until it gets other files or an operator pushes its configuration.
+//! reaches by whichever name, until it gets other files or another credential, or an operator pushes its configuration.
 
 use std::sync::Arc;
 
@@ -68,15 +68,20 @@ impl Destination {
     pub(crate) fn of(server: &AgentServer, source: &MessageSource, agent: &Agent, outgoing: &Outgoing) -> Self {
         let fleet = &server.consensus.view().fleet;
         let record = fleet.agent_record(agent.uid);
-        let offered = record.and_then(|record| record.course.telemetry.as_ref()).map(|offer| &offer.url);
-        let may_move = outgoing.offer.is_some_and(|hash| {
+        let token = agent.with(|state| state.token.clone());
+        let earlier = record.and_then(|record| record.course.telemetry.as_ref());
+        // The holder of a revoked token may have chosen the earlier URL.
+        let is_renewed =
+            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, token.as_deref()));
+        let has_new_files = outgoing.offer.is_some_and(|hash| {
             let is_pushed = !outgoing.instruction_ids.is_empty();
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
         });
-        let url = offered.filter(|_| !may_move).or(source.server_url.as_ref()).or(offered).cloned();
+        let offered = earlier.map(|offer| &offer.url);
+        let url = offered.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(offered).cloned();
         let own_address = || fleet.node(server.proposer.node).map_or("", |node| &node.opamp_address);
         let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
-        let credential = credential::issue_for(fleet, agent.uid, agent.with(|state| state.token.clone()).as_deref());
+        let credential = credential::issue(fleet, agent.uid, token.as_deref());
         Self { has_moved: offered.is_some_and(|offered| *offered != url), url, credential }
     }
 
@@ -102,19 +107,17 @@ impl Destination {
         Some(Arc::new(TelemetryOffer { url: Arc::clone(&self.url), credential_tag, has_logs }))
     }
 
-    /// Completes the reader for Ampora in an encoded offer of files, if they have one; see [`own_metrics`].
-    pub(crate) fn complete_reader(&self, offer: Bytes) -> Bytes {
-        let has_reader = memmem::find(&offer, own_metrics::CREDENTIAL.as_bytes()).is_some();
-        let Some(mut message) = has_reader.then(|| wire::ServerToAgent::decode(offer.clone()).ok()).flatten() else {
-            return offer;
-        };
+    /// Completes the reader for Ampora in an encoded offer of files; see [`own_metrics`]. `None` if they have none.
+    pub(crate) fn complete_reader(&self, offer: &Bytes) -> Option<Bytes> {
+        memmem::find(offer, own_metrics::CREDENTIAL.as_bytes())?;
+        let mut message = wire::ServerToAgent::decode(offer.clone()).ok()?;
         let maps = message.remote_config.iter_mut().filter_map(|remote| remote.config.as_mut());
         for file in maps.flat_map(|map| map.config_map.values_mut()) {
             if let Ok(text) = std::str::from_utf8(&file.body) {
                 file.body = own_metrics::complete(text, &self.endpoint("metrics"), &self.credential).into();
             }
         }
-        message.encode_to_vec().into()
+        Some(message.encode_to_vec().into())
     }
 
     fn endpoint(&self, signal: &str) -> String {
