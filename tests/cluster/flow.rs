@@ -14,7 +14,7 @@ use ampora_rest::flow::{
 use ampora_rest::groups::PutGroup;
 use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::proxy::cluster::{haproxy, nginx};
-use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, source};
+use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, runs_desired, source};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
@@ -210,11 +210,48 @@ fn without_a_quorum_a_node_takes_exports_and_the_proxies_never_ask_for_a_retry()
 }
 
 #[test]
-fn a_log_is_redacted_and_kept_only_while_its_stream_is_open() {
-    let node = AMPORA.start(&[]);
-    switch_on(&node);
-    let collector = Collector::connected(&node);
+fn the_url_and_the_credential_outlast_a_move_a_restart_and_a_restore() {
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    switch_on(&cluster[1]);
+    let mut collector = Collector::connected(&cluster[1]);
     let uid = collector.agent.uid.to_string();
+    for slot in [1, 2] {
+        cluster[slot].until_agent(&uid, "the confirmation", runs_desired);
+    }
+    let home = TempDir::new().unwrap();
+    let backup = home.path().join("fleet.backup");
+    cluster[1].run(&["backup", "save", backup.to_str().unwrap()]);
+
+    // The start and the end of a log stream each make a node build the offer anew.
+    let mut move_to = |node: &Node, seconds: u32| {
+        collector.agent.connect(node.opamp_addr);
+        collector.agent.hello();
+        node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds }));
+        collector.agent.wait_until("the offer", |agent| {
+            let logs = agent.settings.last().unwrap().own_logs.as_ref().unwrap();
+            logs.destination_endpoint.is_empty() == (seconds == 0)
+        });
+        collector.agent.send_heartbeat();
+        let settings = &collector.agent.settings;
+        assert!(settings.iter().all(|it| it.own_metrics == settings[0].own_metrics), "{settings:#?}");
+        assert_eq!(collector.export(node.opamp_addr, "healthy-1"), 200);
+    };
+    move_to(&cluster[2], 600);
+    cluster.kill(3);
+    cluster.start_again(3);
+    move_to(&cluster[3], 0);
+    drop(cluster);
+    AMPORA.run(home.path(), &["backup", "restore", "fleet.backup", "--data-dir", "data"]).succeeded();
+    move_to(&AMPORA.start_in(home.path(), &[]), 600);
+}
+
+#[test]
+fn a_log_reaches_the_owner_is_redacted_and_is_kept_only_while_its_stream_is_open() {
+    let cluster = AMPORA.cluster_of_three(&[]);
+    switch_on(&cluster[1]);
+    let (collector, node) = (Collector::connected(&cluster[1]), &cluster[2]);
+    let uid = collector.agent.uid.to_string();
+    node.until_agent(&uid, "the confirmation", runs_desired);
     let send = |text: &str| {
         // The fields from the text outwards: `string_value`, `body`, `log_records`, `scope_logs`, `resource_logs`.
         let wrap =
@@ -224,10 +261,13 @@ fn a_log_is_redacted_and_kept_only_while_its_stream_is_open() {
     };
     send("before the stream");
     node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 600 }));
+    let (_, credential) = collector.authorization.rsplit_once(' ').unwrap();
     send("cannot reach https://me:hunter2secret@backend.example.com");
-    let lines = node.read(&SHOW_AGENT_LOGS.at([&uid])).items;
-    assert!(lines.len() == 1 && lines[0].message.starts_with("cannot reach"), "{lines:?}");
-    assert!(!lines[0].message.contains("hunter2"), "{lines:?}");
+    send(credential);
+    let lines = cluster[3].call_until(&SHOW_AGENT_LOGS.at([&uid]), "both lines", |log| log.items.len() == 2).items;
+    let text: String = lines.iter().map(|line| &*line.message).collect();
+    assert!(text.contains("cannot reach"), "{text}");
+    assert!(["before the stream", "hunter2", credential].iter().all(|hidden| !text.contains(hidden)), "{text}");
     node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 0 }));
     assert_eq!(node.read(&SHOW_AGENT_LOGS.at([&uid])).items, []);
 }

@@ -3,6 +3,7 @@
 //! Each cluster is one real process, held in a variable named after its region (`eu`, `us`, `ap`). Network failures are
 //! tested in `chaos/field`.
 
+mod flow;
 mod grants;
 mod hostile;
 mod nightly;

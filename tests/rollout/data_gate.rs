@@ -9,7 +9,7 @@ use ampora_rest::groups::PutGroup;
 use ampora_rest::rollout_plans::{NewRollout, NewStage};
 use ampora_rest::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
 use ampora_test_kit::requests::{assigning_at_once, put_group, stage, version};
-use ampora_test_kit::{Agent, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
+use ampora_test_kit::{Agent, Api, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
 use ampora_time::WallTime;
 
 use crate::AMPORA;
@@ -26,12 +26,13 @@ struct Collector {
     failed: u64,
 }
 
-/// A node with two canaries and two other agents.
+/// Two canaries and two other agents.
 struct Site {
     collectors: [Collector; 4],
-    node: Node,
+    node: Api,
     clock: Stopwatch,
-    is_backend_down: bool,
+    /// The number of collectors that cannot reach the backend, beginning with the canaries.
+    cut_off: usize,
 }
 
 impl Collector {
@@ -57,28 +58,29 @@ impl Collector {
 }
 
 impl Site {
-    fn start() -> Self {
-        let node = AMPORA.start(&[]);
-        let collectors = ["canary", "canary", "other", "other"].map(|label| {
+    /// Connects one canary and one other agent to each node.
+    fn start([one, other]: [&Node; 2]) -> Self {
+        let collectors = [("canary", one), ("canary", other), ("other", one), ("other", other)].map(|(label, node)| {
             let mut agent = Agent::new(label);
             agent.capabilities |= REPORTS_OWN_METRICS;
             agent.connect(node.opamp_addr);
             agent.hello();
             Collector { agent, applied_offers: 0, started: WallTime::ZERO, sent: 0, failed: 0 }
         });
+        let node = one.within(TIMEOUT);
         node.create_version("edge", "good: 1\n");
         let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
         let id = node.call(&put_group("all", &group)).rollout.unwrap();
-        let mut site = Self { collectors, node, clock: Stopwatch::now(), is_backend_down: false };
+        let mut site = Self { collectors, node, clock: Stopwatch::now(), cut_off: 0 };
         site.work_until(&id, "all agents deliver", |it| it.counts.confirmed == 4 && has_verdict(it, &DataVerdict::Ok));
         site
     }
 
-    fn roll_out(&self, yaml: &str) -> String {
+    fn roll_out(&self, yaml: &str, soak_seconds: Option<u32>) -> String {
         self.node.create_version("edge", yaml);
         let plan = NewRollout {
             stages: Some(vec![
-                NewStage { selector: Some("conf=canary".to_owned()), ..NewStage::default() },
+                NewStage { selector: Some("conf=canary".to_owned()), soak_seconds, ..NewStage::default() },
                 stage(100),
             ]),
             ..NewRollout::new("all".to_owned(), version("edge", None))
@@ -88,7 +90,9 @@ impl Site {
 
     fn work_until(&mut self, id: &str, what: &str, holds: impl Fn(&Rollout) -> bool) -> Rollout {
         within(TIMEOUT).every(Duration::from_millis(100)).until(what, || {
-            self.collectors.iter_mut().for_each(|collector| collector.work(self.clock, self.is_backend_down));
+            for (index, collector) in self.collectors.iter_mut().enumerate() {
+                collector.work(self.clock, index < self.cut_off);
+            }
             Some(self.node.rollout(id)).filter(&holds)
         })
     }
@@ -100,8 +104,9 @@ fn has_verdict(rollout: &Rollout, verdict: &DataVerdict) -> bool {
 
 #[test]
 fn a_version_that_loses_data_is_rolled_back() {
-    let mut site = Site::start();
-    let id = site.roll_out("wrong: key\n");
+    let node = AMPORA.start(&[]);
+    let mut site = Site::start([&node; 2]);
+    let id = site.roll_out("wrong: key\n", None);
     let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
     let data = rollout.data.unwrap();
     assert_eq!((rollout.gate, data.verdict, data.signal), (Some(Gate::Data), DataVerdict::Losing, Some(Signal::Logs)));
@@ -117,13 +122,29 @@ fn a_version_that_loses_data_is_rolled_back() {
 
 #[test]
 fn a_backend_that_is_down_for_all_holds_the_stage_back_and_is_not_blamed_on_the_version() {
-    let mut site = Site::start();
-    site.is_backend_down = true;
-    let id = site.roll_out("good: 2\n");
+    let node = AMPORA.start(&[]);
+    let mut site = Site::start([&node; 2]);
+    site.cut_off = 4;
+    let id = site.roll_out("good: 2\n", None);
     let is_held = |it: &Rollout| it.reason.as_ref().is_some_and(|reason| reason.contains("data may be lost"));
     let rollout = site.work_until(&id, "the stage waits", |it| has_verdict(it, &DataVerdict::Backend) && is_held(it));
     assert_eq!((rollout.gate, rollout.stage), (None, Some(0)));
-    site.is_backend_down = false;
+    site.cut_off = 0;
     let rollout = site.work_until(&id, "the next stage", |rollout| rollout.stage == Some(1));
     assert_eq!(rollout.gate, None);
+}
+
+#[test]
+fn the_next_leader_gathers_the_evidence_of_a_soak_from_all_owners() {
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let leader = cluster[1].leader();
+    let mut site = Site::start([1, 2].map(|distance| &cluster[(leader + distance - 1) % 3 + 1]));
+    let id = site.roll_out("good: 2\n", Some(3600));
+    let has_all_agents =
+        |it: &Rollout| it.data.as_ref().is_some_and(|data| (data.new.active, data.old.active) == (2, 2));
+    site.work_until(&id, "the verdict", |it| has_verdict(it, &DataVerdict::Ok));
+    cluster.stop(leader);
+    site.cut_off = 2;
+    let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
+    assert!(rollout.gate == Some(Gate::Data) && has_all_agents(&rollout), "{rollout:#?}");
 }

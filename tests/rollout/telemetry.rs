@@ -65,3 +65,22 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     incapable.listen();
     assert_eq!((agent.offers.len(), incapable.offers.len(), incapable.settings.len()), (1, 1, 0));
 }
+
+#[test]
+fn a_reader_in_the_files_is_filled_in_and_travels_with_each_offer_of_telemetry() {
+    let node = AMPORA.start(&[]);
+    let mut agent = Agent::new("edge");
+    agent.capabilities |= REPORTS_OWN_METRICS;
+    agent.connect(node.opamp_addr);
+    agent.hello();
+    node.assign_to("edge", "*", "a: ${env:AMPORA_METRICS_URL} Bearer ${env:AMPORA_METRICS_CREDENTIAL}\n");
+    agent.wait_for_offers(1);
+    agent.apply();
+    node.until_agent(agent.uid, "the confirmation", runs_desired);
+    node.call(&put_group("edge", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }));
+    agent.wait_for_offers(2);
+    let offered = agent.settings[0].own_metrics.clone().unwrap();
+    let filled = format!("a: {} {}\n", offered.destination_endpoint, offered.headers.unwrap().headers[0].value);
+    assert_eq!(agent.offers[1].config.as_ref().unwrap().config_map.values().next().unwrap().body, filled);
+    assert_eq!(agent.offers[0], agent.offers[1]);
+}
