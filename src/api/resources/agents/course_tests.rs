@@ -81,6 +81,8 @@ async fn a_failure_stays_visible_after_the_agent_has_returned() {
     assert_eq!((&group["failed"], &group["latest_rollout"]), (&json!(1), &json!(rollout)));
     assert_eq!(app.filter_agents(&format!("failed_in={rollout}")).await, [1]);
     assert!(app.filter_agents(&format!("failed_in={first_rollout}")).await.is_empty());
+    assert!(app.filter_agents(&format!("offered_in={rollout}")).await.contains(&1), "the agent has returned");
+    assert!(!app.filter_agents(&format!("offered_in!={rollout}")).await.contains(&1));
     let put = app.write(Method::PUT, "/groups/failed").json(&json!({"selector": "failed_in=1"}));
     put.send().await.problem(422, "reserved_key");
 }
@@ -96,7 +98,7 @@ async fn a_quarantine_leads_to_the_agents_that_failed() {
     app.plan_rollouts();
     assert_eq!(concerned(&app, "quarantined").await, Some(vec![1, 2, 3]));
     assert_eq!(course(&app, 4).await, json!(["quarantined", 1, 2]));
-    app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["failed"], 0);
     assert_eq!(concerned(&app, "quarantined").await, None);
     assert_eq!(course(&app, 4).await, json!(["current", 1, null]));
 }
@@ -128,6 +130,20 @@ async fn agents_without_a_way_back_are_stranded_until_they_get_another_version()
     assert_eq!(app.get("/activity").await.ok(200)["items"][0]["actor"], Value::Null);
     assign(&app, "a: 2\n").await;
     assert_eq!(concerned(&app, "stranded").await, None);
+}
+
+#[tokio::test]
+async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_quarantined_version() {
+    let app = TestApp::new();
+    let agents = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
+    let (hash, _) = assign(&app, "a: 1\n").await;
+    for agent in agents {
+        app.report_config(agent, &hash, ConfigStatus::Failed, "no such receiver");
+    }
+    app.plan_rollouts();
+    assert_eq!(course(&app, 1).await, json!(["quarantined", null, null]));
+    let agent = app.get(&format!("/agents/{}", uid(1))).await.ok(200);
+    assert!(agent["config"]["hint"].to_string().contains("stranded"), "{agent}");
 }
 
 #[tokio::test]
