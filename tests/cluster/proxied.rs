@@ -37,10 +37,12 @@ fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
     owner_of(&view).unwrap()
 }
 
-/// Waits until every node shows that the agent runs the desired configuration.
-fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
+/// Waits until every node shows that the agent runs the desired configuration. The agent keeps polling, because a
+/// node that loses its lease asks for its state again.
+fn wait_for_config(cluster: &Cluster, agent: &mut Agent, hash: &str) {
     for slot in [1, 2, 3] {
         cluster[slot].until_agent(agent.uid, "the agent runs the desired configuration", |view| {
+            agent.send_heartbeat();
             runs(view, hash) && !view.config.drifted
         });
     }
@@ -53,7 +55,7 @@ fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
         agent.wait_for_offers(1);
         agent.apply();
         agent.send_heartbeat();
-        wait_for_config(cluster, &agent, hash);
+        wait_for_config(cluster, &mut agent, hash);
         owner(cluster, &agent);
         agent.send_heartbeat();
         assert_eq!(agent.offers.len(), 1, "the configuration is offered once");

@@ -17,15 +17,17 @@ use tokio::runtime::Runtime;
 use super::{actions_of, agents, invite};
 use crate::AMPORA;
 
-const READABLE: [&str; 13] = [
+const READABLE: [&str; 15] = [
     "/agents",
     "/agents/counts",
     "/agents/suggestions",
     "/agents/{uid}",
     "/agents/{uid}/components",
     "/agents/{uid}/effective-config",
+    "/agents/{uid}/flow",
     "/agents/{uid}/health",
     "/events",
+    "/flow",
     "/groups",
     "/groups/{name}",
     "/rollouts",

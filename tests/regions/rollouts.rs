@@ -14,7 +14,8 @@ use ampora_rest::problem::Code;
 use ampora_rest::regions::{Grant, NewInvitation};
 use ampora_rest::rollout_plans::{NewRollout, OnGate, RolloutGates};
 use ampora_rest::rollouts::{
-    LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutState, START_ROLLOUT,
+    LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutPreview, RolloutState,
+    START_ROLLOUT,
 };
 use ampora_test_kit::requests::{self, invitation, put_group, stage};
 use ampora_test_kit::{Agent, Cluster, eventually, is_transient};
@@ -101,7 +102,8 @@ fn check_a_dry_run_confirms_no_guess(eu: &Cluster, us: &Cluster) {
     let [with_reference, with_guess] = ["a: ${ampora:password}", "a: right"].map(|text| {
         us[1].create_version("guess", text);
         let plan = NewRollout { configuration: requests::version("guess", None), ..plan("dev") };
-        us[1].call(&start(&plan).query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() })).to.hash
+        let dry_run = start(&plan).query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
+        us[1].call(&dry_run.returning::<RolloutPreview>()).to.hash
     });
     assert_ne!(with_reference, with_guess);
 }

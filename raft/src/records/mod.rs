@@ -66,7 +66,7 @@ pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use release::{Quarantined, Quarantines, Release, ReleaseRef, Variables};
+pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables};
 pub use rollout::{
     Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
     StageProgress, StageState,

@@ -10,6 +10,12 @@ use sha2::{Digest, Sha256};
 use super::{Gate, Synopsis};
 use crate::ids::{ConfigHash, ReleaseId};
 
+/// Part of a supervisor's error when its collector has exited.
+pub const EXITED_MARKER: &str = "exited unexpectedly";
+
+/// The maximum number of bytes of an error that a reason quotes.
+const QUOTED_BYTES_MAX: usize = 160;
+
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
@@ -99,12 +105,34 @@ pub struct Quarantined {
 }
 
 impl Quarantined {
-    /// Returns a sentence with the number of failed agents and their error, or the verdict of the data gate.
+    /// Says in one line why the gate stopped the release.
     pub fn reason(&self) -> String {
-        if self.gate == Gate::Data {
-            return self.message.to_string();
+        let agents = format!("{} {}", self.failures, if self.failures == 1 { "agent" } else { "agents" });
+        let problem = match self.gate {
+            Gate::Failed => "failed",
+            Gate::Unhealthy => "became unhealthy for too long or too often",
+            Gate::Disconnected => return format!("{agents} disconnected and did not return"),
+            Gate::Data => return self.message.to_string(),
+        };
+        // The failure of an agent that gave no reason is recorded under the name of its gate.
+        if *self.message == *self.gate.as_str() {
+            format!("{agents} {problem}")
+        } else {
+            format!("{agents} {problem}: {}", gist(&self.message))
         }
-        let agents = if self.failures == 1 { "agent" } else { "agents" };
-        format!("{} {agents} failed: {}", self.failures, self.message)
     }
+}
+
+/// Reduces an error to one line. A supervisor appends its collector's log to the report of a crash. The last line of
+/// that log is the cause, unless it is an ordinary record, as after `kill -9`.
+fn gist(error: &str) -> String {
+    let error = error.trim();
+    let crash = error.split_once('\n').filter(|(first, _)| first.contains(EXITED_MARKER));
+    let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));
+    let mut line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.len() > QUOTED_BYTES_MAX {
+        line.truncate(line.floor_char_boundary(QUOTED_BYTES_MAX));
+        line.push('…');
+    }
+    line
 }

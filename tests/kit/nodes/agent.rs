@@ -57,6 +57,8 @@ pub struct Agent {
     pub full_states: usize,
     /// How often the server assigned it a new instance UID.
     pub renamed: usize,
+    /// The UID before the last new one. Replies to messages that were already sent still have it.
+    former_uid: Option<Uuid>,
     /// How many restart commands it received.
     pub restarts: usize,
     sequence: u64,
@@ -82,6 +84,7 @@ impl Agent {
             settings: Vec::new(),
             full_states: 0,
             renamed: 0,
+            former_uid: None,
             restarts: 0,
             sequence: 0,
             link: Link::None,
@@ -285,14 +288,15 @@ impl Agent {
     }
 
     fn handle(&mut self, message: &ServerToAgent) {
-        let previous_uid = self.uid;
         assert_eq!(message.error_response, None);
         if let Some(identification) = &message.agent_identification {
-            self.uid = Uuid::from_slice(&identification.new_instance_uid).unwrap();
-            assert_ne!(self.uid, previous_uid);
+            let new_uid = Uuid::from_slice(&identification.new_instance_uid).unwrap();
+            assert_ne!(new_uid, self.uid);
+            self.former_uid = Some(std::mem::replace(&mut self.uid, new_uid));
             self.renamed += 1;
         }
-        let is_for_this_agent = [previous_uid, self.uid].iter().any(|uid| message.instance_uid == uid.as_bytes()[..]);
+        let is_for_this_agent =
+            self.former_uid.iter().chain([&self.uid]).any(|uid| message.instance_uid == uid.as_bytes()[..]);
         assert!(is_for_this_agent, "a message for another agent: {message:?}");
         self.restarts += usize::from(message.command.is_some());
         self.settings.extend(message.connection_settings.as_deref().cloned());

@@ -42,8 +42,8 @@ fn a_record_contains_actor_address_action_and_both_states() {
     let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
     let group_json = |priority: i32, revision: u64| {
         format!(
-            "{{\"assignment\":null,\"pace\":\"slow-start\",\"plan\":null,\"priority\":{priority},\
-             \"revision\":{revision},\"selector\":\"env=prod\"}}"
+            "{{\"addresses\":[],\"assignment\":null,\"pace\":\"slow-start\",\"plan\":null,\"priority\":{priority},\
+             \"revision\":{revision},\"selector\":\"env=prod\",\"telemetry\":false}}"
         )
     };
     let mut expected = AuditRecord {

@@ -6,11 +6,8 @@ use ampora_live::state::withheld;
 use ampora_proto::excerpt::CUT;
 use ampora_raft::fleet::Desired;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{AgentRecord, Gate};
+use ampora_raft::records::{AgentRecord, EXITED_MARKER, Gate};
 use ampora_rest::agents::ConfigCondition;
-
-/// Part of the supervisor's error when its collector has exited.
-pub(crate) const EXITED_MARKER: &str = "exited unexpectedly";
 
 /// Part of the supervisor's error when its collector did not become healthy in time.
 const TIMEOUT_MARKER: &str = "apply timeout exceeded";

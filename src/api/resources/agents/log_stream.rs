@@ -15,10 +15,10 @@ use crate::http::problem::{Code, Problem};
 use crate::http::route::{OPERATOR, Route};
 
 pub(super) fn route() -> Route {
-    Route::new(STREAM_AGENT_LOGS, OPERATOR, stream)
+    Route::write(STREAM_AGENT_LOGS, OPERATOR, stream)
         .description("The start and the end of a stream each restart the collector. The agent's telemetry must be on.")
         .returns(200, "The stream")
-        .errors(&[Code::AgentNotFound, Code::InvalidParameter, Code::LimitReached, Code::LacksCapability])
+        .errors(&[Code::AgentNotFound, Code::InvalidParameter, Code::LacksCapability])
 }
 
 async fn stream(

@@ -10,7 +10,7 @@ use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, Rollou
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
-use crate::resources::rollouts::{plan_body, reason_text};
+use crate::resources::rollouts::plan_body;
 
 /// Builds the representation of a group from its record and counts, as `role` may see it.
 pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
@@ -103,7 +103,7 @@ fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
         hash: version.hash,
         message: redact::text(&quarantine.message).into_owned(),
         name: version.name,
-        reason: reason_text(Some(quarantine.gate), &quarantine.reason()),
+        reason: redact::text(&quarantine.reason()).into_owned(),
         since: rfc3339(quarantine.since),
         version: version.version,
     }

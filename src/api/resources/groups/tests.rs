@@ -59,6 +59,8 @@ async fn group_has_all_fields_and_current_counts() {
         "rollout": rollouts["items"][0]["id"],
         "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
         "taken_by": [],
+        "addresses": [],
+        "telemetry": "off",
         "variables": {},
         "warnings": [],
         "changed_at": "2023-11-14T22:13:20.000Z",

@@ -2,7 +2,6 @@
 
 mod data_gate;
 mod import;
-mod reason;
 mod response;
 mod routes;
 mod stages;
@@ -19,7 +18,6 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 pub(crate) use self::import::import;
-pub(crate) use self::reason::reason_text;
 pub(crate) use self::response::{plan_body, rollout_body};
 pub(super) use self::routes::RESOURCE;
 use crate::Api;

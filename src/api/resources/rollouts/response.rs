@@ -17,7 +17,6 @@ use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
 use super::data_gate::{data_body, expected_drop_body};
-use super::reason::reason_text;
 use super::stages;
 use crate::http::backend::Now;
 
@@ -147,7 +146,7 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
             1 => "1 agent could not return and keeps the version".to_owned(),
             agents => format!("{agents} agents could not return and keep the version"),
         };
-        let parts = [reason_text(record.gate, &record.reason), stranded];
+        let parts = [redact::text(&record.reason).into_owned(), stranded];
         return (parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; "), None);
     }
     let (reason, until) = match (record.stages.last().map(|stage| stage.state), record.held_until) {

@@ -85,3 +85,23 @@ fn quarantines_are_limited() {
     assert_eq!(log.quarantined("g").len(), QUARANTINED_MAX);
     assert_eq!(log.quarantined("g").last(), Some(&40));
 }
+
+#[test]
+fn a_reason_is_one_line_that_names_the_problem() {
+    let crash = "Agent exited unexpectedly\nCollector log tail:\nError: decoding failed: \n\ninvalid keys: timeuot\n";
+    let killed = "PID=7 exited unexpectedly\n[... cut ...]\n{\"msg\":\"Everything is ready\"}";
+    let unhealthy = "2 agents became unhealthy for too long or too often";
+    let release = Log::settled().group().settled.clone().unwrap();
+    for (gate, error, expected) in [
+        (Gate::Failed, crash, "2 agents failed: invalid keys: timeuot"),
+        (Gate::Failed, "refused:\n  no route", "2 agents failed: refused: no route"),
+        (Gate::Failed, &"é".repeat(81), &format!("2 agents failed: {}…", "é".repeat(80))),
+        (Gate::Unhealthy, killed, &format!("{unhealthy}: PID=7 exited unexpectedly")),
+        (Gate::Unhealthy, "unhealthy", unhealthy),
+        (Gate::Disconnected, "the agent disconnected", "2 agents disconnected and did not return"),
+    ] {
+        let (release, message, since) = (release.clone(), error.into(), WallTime::ZERO);
+        let quarantine = crate::records::Quarantined { release, twin: None, gate, message, failures: 2, since };
+        assert_eq!(quarantine.reason(), expected);
+    }
+}
