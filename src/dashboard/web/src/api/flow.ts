@@ -4,8 +4,8 @@ import { api, unwrap, unwrapWrite } from './client'
 import { POLLED } from './refresh'
 import type { FleetFlow } from './types'
 
-/** Collectors report once a minute, so more frequent answers would only make the figures restless. */
-const REPORT_MS = 60_000
+/** Each collector reports once a minute. The figures must not lag far behind the list of problems, which is live. */
+const REPORT_MS = 15_000
 const FIRST_REPORT_MS = 5_000
 const LOG_MS = 2_000
 

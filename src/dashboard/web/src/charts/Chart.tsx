@@ -103,7 +103,7 @@ export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
           </Suspense>
         </div>
       ) : (
-        (fallback ?? <p className={classes.none}>The chart begins with the second report.</p>)
+        (fallback ?? <p className={classes.none}>The chart begins with the second minute.</p>)
       )}
     </div>
   )

@@ -34,6 +34,9 @@ const LOOKS: Record<Look, () => uPlot.Series> = {
   plain: () => ({ stroke: token('text-2'), width: 1.5 }),
 }
 
+/** The axis begins with the period of the first point, which may have a marker. */
+const startOf = ([first, second]: number[]) => 2 * first! - second!
+
 /** Draws a line at each marker. The newest come first, and a label that would cover another is left out. */
 function drawMarkers(plot: uPlot, { markers, times }: PlotProps) {
   const { ctx, bbox } = plot
@@ -43,7 +46,7 @@ function drawMarkers(plot: uPlot, { markers, times }: PlotProps) {
   Object.assign(ctx, { font: `${FONT_PX * pixel}px ${token('font')}`, textAlign: 'left', textBaseline: 'top' })
   for (const { at, label } of markers.toReversed()) {
     const time = Math.min(Date.parse(at) / 1_000, times.at(-1)!)
-    if (time < times[0]!) continue
+    if (time < startOf(times)) continue
     const x = Math.round(plot.valToPos(time, 'x', true))
     const width = ctx.measureText(label).width + 5 * pixel
     const [left, right] = x < width ? [x + 5 * pixel, x + width] : [x - width, x]
@@ -84,7 +87,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
     padding: [MARKER_ROOM, 14, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
-    scales: { y: { range: [0, Math.max(most, ticks.at(-1)!)] } },
+    scales: { x: { range: [startOf(times), times.at(-1)!] }, y: { range: [0, Math.max(most, ticks.at(-1)!)] } },
     axes: [
       {
         ...axis,

@@ -16,7 +16,7 @@ const seriesAt = (...minutes: number[]) => ({
 it('aligns series, and leaves a gap for a missing minute', () => {
   const [one, other] = [seriesAt(1, 3), seriesAt(4)]
   const times = timesOf(one, other)
-  expect(times).toEqual([60, 120, 180, 240])
+  expect(times).toEqual([120, 180, 240, 300])
   expect(valuesOf(one, times, (point) => point.memory_bytes)).toEqual([1, null, 3, null])
   expect(timesOf(seriesAt())).toEqual([])
 })

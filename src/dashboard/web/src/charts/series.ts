@@ -3,9 +3,10 @@ import type { FlowPoint, FlowSeries } from '~/api/types'
 
 export type Values = (number | null)[]
 
-const periodOf = ({ at }: FlowPoint, step: number) => Math.floor(Date.parse(at) / 1_000 / step) * step
+/** A point stands at the end of its period, so that a line moves after the marker of the change that moved it. */
+const periodOf = ({ at }: FlowPoint, step: number) => (Math.floor(Date.parse(at) / 1_000 / step) + 1) * step
 
-/** Returns the start of every period from the first point of any series to the last, including those without a point. */
+/** Returns the end of every period from the first point of any series to the last, including those without a point. */
 export function timesOf(...series: FlowSeries[]): number[] {
   const step = Math.max(1, ...series.map(({ step_seconds }) => step_seconds))
   const periods = series.flatMap(({ points }) => points.map((point) => periodOf(point, step)))

@@ -3,7 +3,8 @@ import { Link } from '@tanstack/react-router'
 import { agentFlowQuery } from '~/api/flow'
 import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
-import { capitalize, versionName } from '~/domain/format'
+import { versionName } from '~/domain/format'
+import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
 import { Time } from '~/ui/Time'
 import classes from './Diagnosis.module.css'
@@ -25,7 +26,7 @@ export function FlowNote({ agent }: { agent: Agent }) {
   )
   return (
     <Note tone={flow.cause === 'starting' || flow.cause === 'offline' ? 'off' : 'warn'} title={title}>
-      {capitalize(flow.reason ?? '')}
+      <Coded text={flow.reason ?? ''} />
     </Note>
   )
 }
@@ -37,7 +38,7 @@ function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { ag
     return delay >= 0 && delay < CAUSE_MS
   })
   return (
-    <Note tone="bad" title={capitalize(reason ?? 'It loses data.')}>
+    <Note tone="bad" title={<Coded text={reason ?? 'The agent loses data.'} />}>
       <p>
         {losing_since && (
           <>

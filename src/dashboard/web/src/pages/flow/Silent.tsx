@@ -1,7 +1,8 @@
 import { Link } from '@tanstack/react-router'
 import type { FleetFlow } from '~/api/types'
-import { capitalize, count } from '~/domain/format'
+import { count } from '~/domain/format'
 import { is, printFilter } from '~/filter/terms'
+import { Coded } from '~/ui/Coded'
 import table from '~/ui/Table.module.css'
 import { Toned } from '~/ui/Toned'
 import classes from './FlowPage.module.css'
@@ -36,7 +37,9 @@ export function Silent({ flow }: { flow: FleetFlow }) {
           .map(({ text, agents, groups, terms }) => (
             <tr key={text}>
               <td>
-                <Toned tone="off">{capitalize(text)}</Toned>
+                <Toned tone="off">
+                  <Coded text={text} />
+                </Toned>
               </td>
               <td>
                 {groups.slice(0, GROUPS_MAX).join(', ')}

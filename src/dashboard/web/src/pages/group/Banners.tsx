@@ -7,8 +7,9 @@ import { ChangeDialog } from '~/changes/ChangeDialog'
 import { QuarantineNote } from '~/changes/QuarantineNote'
 import { capitalize, duration, plural, sentence, versionName } from '~/domain/format'
 import { openQuarantine, runningVersion } from '~/domain/group'
-import { isOpen, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
+import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
 import { RoleButton } from '~/session/RoleButton'
+import { Coded } from '~/ui/Coded'
 import { FleetBar } from '~/ui/FleetBar'
 import { LinkButton } from '~/ui/LinkButton'
 import { Note } from '~/ui/Note'
@@ -51,10 +52,11 @@ function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
   return (
     <Note tone={tone} title={title} actions={link}>
       <p>
-        {progressText(rollout.counts)}. Started by {rollout.started_by}.{' '}
-        {isSoaking && rollout.until && <TimeLeft until={rollout.until} />} {rollout.reason && sentence(rollout.reason)}
+        {progressText(rollout.counts, losingOf(rollout))}. Started by {rollout.started_by}.{' '}
+        {isSoaking && rollout.until && <TimeLeft until={rollout.until} />}{' '}
+        {rollout.reason && <Coded text={sentence(rollout.reason)} />}
       </p>
-      <FleetBar shares={sharesOf(rollout)} />
+      <FleetBar shares={sharesOf(rollout, losingOf(rollout))} />
     </Note>
   )
 }

@@ -7,35 +7,35 @@ import { timesOf, valuesOf } from '~/charts/series'
 import { bytes, ratio, share, sum } from '~/domain/figures'
 import { worstSignal } from '~/domain/flow'
 import { agents, versionName } from '~/domain/format'
-import { isOpen } from '~/domain/rollout'
 import { is, printFilter, type Operator } from '~/filter/terms'
 import { SignalSwitch } from '~/flow/SignalSwitch'
 import { Section } from '~/ui/Section'
 import { Time } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
-import { figureOf, judge, MEASURES, signalTone } from './verdicts'
+import { figureOf, judge, measuresOf, signalTone } from './verdicts'
 import classes from './Comparison.module.css'
 
-/** The charts begin this long before the first offer. */
-const BEFORE_MS = 15 * 60_000
+/** The charts show this time before the first offer, and after the end of the rollout. */
+const AROUND_MS = 15 * 60_000
+/** The owners of the agents keep their series this long. */
+const KEPT_MS = 60 * 60_000
 const NO_SERIES: FlowSeries = { step_seconds: 0, points: [], markers: [] }
 
-/** Loads the series of the members that should run the new version (`=`), or of the others (`!=`). */
-function useSide({ group, from, to, state }: Rollout, operator: Operator, start: number): FlowSeries {
-  // The filter finds the two sides only while they run versions with different names.
-  const enabled = isOpen({ state }) && state !== 'rolling_back' && versionName(from) !== versionName(to)
-  const filter = printFilter([is('group', group), { key: 'configuration', operator, values: [versionName(to)!] }])
-  const series = useQuery({ ...flowQuery({ filter }), enabled }).data?.series
-  if (!enabled || !series) return NO_SERIES
-  return { ...series, points: series.points.filter(({ at }) => Date.parse(at) >= start - BEFORE_MS) }
+/** Loads the series of the members that got the new version (`=`), or of the others (`!=`). */
+function useSide({ id, group, ended_at }: Rollout, operator: Operator, start: number): FlowSeries {
+  const end = ended_at ? Date.parse(ended_at) + AROUND_MS : Infinity
+  const filter = printFilter([is('group', group), { key: 'offered_in', operator, values: [id] }])
+  const series = useQuery({ ...flowQuery({ filter }), enabled: Date.now() - end < KEPT_MS }).data?.series ?? NO_SERIES
+  const points = series.points.filter(({ at }) => Date.parse(at) >= start - AROUND_MS && Date.parse(at) < end)
+  return { ...series, points }
 }
 
-/** Returns the mean rate of delivery in the periods that ended before a time. */
-function sentBefore({ points, step_seconds }: FlowSeries, signal: Signal, time: number) {
+/** Returns the mean rate of received items in the periods that ended before a time. */
+function receivedBefore({ points, step_seconds }: FlowSeries, signal: Signal, time: number) {
   const before = points.filter(({ at }) => Date.parse(at) + step_seconds * 1_000 <= time)
   return (
     ratio(
-      sum(before, ({ signals }) => signals[signal].sent),
+      sum(before, ({ signals }) => signals[signal].accepted),
       before.length,
     ) ?? undefined
   )
@@ -57,8 +57,11 @@ export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutD
       series: useSide(rollout, '!=', start),
     },
   ] as const
-  const times = timesOf(...sides.map(({ series }) => series))
-  const frame = { times, height: 140, markers: [{ at: opened, label: 'rollout began' }] }
+  // An agent leaves the new side with its next rollout. The old side alone compares nothing.
+  const times = sides[0].series.points.length ? timesOf(...sides.map(({ series }) => series)) : []
+  const [, back] = sides[0].series.markers.filter((marker) => marker.rollout === rollout.id)
+  const markers = [{ at: opened, label: 'rollout began' }, ...(back ? [{ at: back.at, label: 'rolled back' }] : [])]
+  const frame = { times, height: 140, markers }
   const lineOf = (
     { label, look, series }: (typeof sides)[number],
     value: (point: FlowPoint) => number | null,
@@ -67,6 +70,10 @@ export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutD
     look,
     values: valuesOf(series, times, value),
   })
+  const memory = sides.map((side) => ({
+    ...lineOf(side, ({ memory_bytes }) => memory_bytes),
+    figure: side.evidence.memory_bytes,
+  }))
   return (
     <Section
       title="New against old"
@@ -80,14 +87,14 @@ export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutD
           </span>
         ))}
         <span className="quiet">
-          The gate took these figures <Time at={data.at} />. “Before” means the same agents before the change.
+          The gate took its figures <Time at={data.at} />.
         </span>
       </p>
       <div className={classes.charts}>
-        {MEASURES.map((measure) => {
+        {measuresOf(data, signal).map((measure) => {
           const { label, tone } = judge(measure, data, signal)
           const lines = sides.map((side): Line => {
-            const before = sentBefore(side.series, signal, start)
+            const before = receivedBefore(side.series, signal, start)
             const line = lineOf(side, ({ signals }) => measure.of(signals[signal], before))
             return {
               ...line,
@@ -109,17 +116,16 @@ export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutD
             />
           )
         })}
-        {times.length > 1 && (
-          <Chart
-            title="Memory, mean"
-            {...frame}
-            lines={sides.map((side) => lineOf(side, ({ memory_bytes }) => memory_bytes))}
-            format={bytes}
-            base={2}
-            least={2 ** 20}
-            isMinor
-          />
-        )}
+        <Chart
+          title="Memory per agent"
+          {...frame}
+          lines={memory}
+          format={bytes}
+          base={2}
+          least={2 ** 20}
+          isMinor
+          fallback={<Bars lines={memory} />}
+        />
       </div>
     </Section>
   )

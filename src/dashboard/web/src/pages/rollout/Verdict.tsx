@@ -5,6 +5,7 @@ import { SIGNALS } from '~/domain/flow'
 import { listed, versionName } from '~/domain/format'
 import { isOpen } from '~/domain/rollout'
 import { is, printFilter } from '~/filter/terms'
+import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
 import { Toned } from '~/ui/Toned'
 import { verdictView } from './verdicts'
@@ -13,7 +14,7 @@ import classes from './RolloutPage.module.css'
 /** Says what follows from a verdict. */
 function consequenceOf({ state, gates, to }: Rollout, { verdict }: RolloutData) {
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
-  if (verdict === 'losing') return `The agents keep ${versionName(to)} until you roll back.`
+  if (verdict === 'losing') return `The agents on ${versionName(to)} keep it until you roll back.`
   if (verdict === 'backend') return 'A rollback would restart the collectors and drop the data that they have queued.'
   const hasNoEvidence = verdict === 'too_little_traffic' || verdict === 'no_telemetry'
   return hasNoEvidence && gates?.require_data
@@ -31,16 +32,17 @@ export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData
   if (tone === 'ok')
     return (
       <Toned tone="ok">
-        {data.text}
+        <Coded text={data.text} />
         {declared}
       </Toned>
     )
+  const [finding, ...rest] = data.text.split(/(?<=\.) (?=[A-Z])/)
   const [uid] = data.new.examples
   const isCurrent = isOpen(rollout) && data.new.losing > 0
   return (
-    <Note tone={tone} title={data.text}>
+    <Note tone={tone} title={<Coded text={finding!} />}>
       <p>
-        {consequenceOf(rollout, data)}
+        <Coded text={rest.join(' ')} /> {consequenceOf(rollout, data)}
         {declared}
       </p>
       <p className={classes.links}>

@@ -33,36 +33,50 @@ export function signalTone(data: RolloutData, signal: Signal): Tone {
 
 export interface Measure {
   title: string
-  /** Computes a fraction from the rates of a signal, and from its rate of delivery before the change. */
-  of: (rates: Rates, sentBefore: number | undefined) => number | null
-  /** The value at which all is well, and whether harm raises the value (1) or lowers it (-1). */
-  well: number
-  harm: 1 | -1
+  /** Computes a fraction from the rates of a signal, and from the rate at which it was received before the change. */
+  of: (rates: Rates, receivedBefore: number | undefined) => number | null
+  /** Whether a higher value is the better one. */
+  isGood?: boolean
 }
 
-export const MEASURES: Measure[] = [
-  { title: 'Delivered, % of before', of: ({ sent }, before) => ratio(sent, before), well: 1, harm: -1 },
-  { title: 'Failed share', of: ({ sent, failed }) => ratio(failed, sent + failed), well: 0, harm: 1 },
-  { title: 'Fullest queue', of: ({ queue_share }) => queue_share, well: 0, harm: 1 },
-]
+const RECEIVED: Measure = {
+  title: 'Received, % of before',
+  of: ({ accepted }, before) => ratio(accepted, before),
+  isGood: true,
+}
+const DELIVERED: Measure = {
+  title: 'Delivered, % of received',
+  of: ({ accepted, refused, sent }) => ratio(sent, accepted + refused),
+  isGood: true,
+}
+const FAILED: Measure = {
+  title: 'Failed or refused',
+  of: ({ accepted, refused, sent, failed }) => ratio(failed + refused, Math.max(accepted, sent + failed) + refused),
+}
+const QUEUE: Measure = { title: 'Fullest queue', of: ({ queue_share }) => queue_share }
+
+/** A share of the received items hides that few are received, so the first measure then shows their number. */
+export function measuresOf(data: RolloutData, signal: Signal): Measure[] {
+  const isQuiet = data.new.active > 0 && (figureOf(RECEIVED, data.new, signal) ?? 1) < 0.5
+  return [isQuiet ? RECEIVED : DELIVERED, FAILED, QUEUE]
+}
 
 export const figureOf = ({ of }: Measure, side: DataSide, signal: Signal) =>
-  side.agents ? of(side.signals[signal], side.before?.[signal].sent) : null
+  side.active ? of(side.signals[signal], side.before?.[signal].accepted) : null
 
-/** Two fractions differ if they are further apart than this. */
+/** Two figures differ if they are further apart than this. Any difference counts in a signal that the gate blames. */
 const MARGIN = 0.2
 
 /** Compares one measure of the two versions. It is alarming only where the gate has found a loss. */
 export function judge(measure: Measure, data: RolloutData, signal: Signal): Judgement {
-  const harmOf = (side: DataSide) => {
-    const figure = figureOf(measure, side, signal)
-    return figure === null ? null : (figure - measure.well) * measure.harm
-  }
-  const [ofNew, ofOld] = [harmOf(data.new), harmOf(data.old)]
+  const [ofNew, ofOld] = [figureOf(measure, data.new, signal), figureOf(measure, data.old, signal)]
   if (!isJudged(data) || ofNew === null) return { label: 'Not judged', tone: 'off' }
+  const before = data.new.before?.[signal]
+  const usual = measure.isGood ? ((before && measure.of(before, before.accepted)) ?? 1) : 0
+  const harm = (reference: number) => (measure.isGood ? 1 - (ratio(ofNew, reference) ?? 1) : ofNew - reference)
   const tone = data.signal === signal ? verdictView(data).tone : 'off'
-  if (ofNew > Math.max(0, ofOld ?? 0) + MARGIN)
-    return { label: tone === 'off' ? (measure.harm > 0 ? 'Higher' : 'Lower') : 'Worse', tone }
-  if (data.verdict === 'backend' && ofNew > MARGIN) return { label: 'Both suffer', tone: 'warn' }
-  return { label: 'No worse', tone: 'ok' }
+  if (tone !== 'off' && data.verdict === 'backend')
+    return harm(usual) > 0 ? { label: 'Both suffer', tone } : { label: 'No worse', tone: 'ok' }
+  if (harm(ofOld ?? usual) <= (tone === 'off' ? MARGIN : 0)) return { label: 'No worse', tone: 'ok' }
+  return { label: tone === 'off' ? (measure.isGood ? 'Lower' : 'Higher') : 'Worse', tone }
 }
