@@ -72,9 +72,9 @@ mod tests {
     use ampora_time::WallTime;
 
     use super::*;
-    use crate::testing::{TestNodes, run};
+    use crate::testing::{TestAgent, TestNodes, run};
 
-    const UID: InstanceUid = InstanceUid::from_u128(7);
+    const UID: InstanceUid = InstanceUid::from_u128(7 | 7 << 76 | 8 << 60);
 
     async fn operate(nodes: &TestNodes, proposal: impl Into<Proposal>) {
         let outcome = nodes.propose(proposal.into().by_operator("".into())).await;
@@ -106,6 +106,7 @@ mod tests {
             let nodes = TestNodes::start(1).await;
             let fleet = || nodes.node(1).consensus.view().fleet.clone();
             let is_valid = |credential: &str, needs_token| verify(&fleet(), credential, needs_token) == Some(UID);
+            TestAgent::new(nodes.node(1), 7, 1).connect().await;
             let (tokenless, first) = (issue(&fleet(), UID, None), enroll(&nodes, "first").await);
             assert!(is_valid(&first, true) && !is_valid(&tokenless, false));
 
