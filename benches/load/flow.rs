@@ -146,6 +146,7 @@ struct Exports {
 
 impl Exports {
     /// Sends one export of each agent, evenly spread over [`INTERVAL`].
+    #[expect(clippy::disallowed_methods, reason = "a benchmark needs a clock")]
     async fn round(&self, credentials: &[String], round: u64) -> anyhow::Result<()> {
         let (body, began) = (self.body(round), Instant::now());
         let lanes = credentials.chunks(credentials.len().div_ceil(EXPORTERS).max(1)).map(async |credentials| {

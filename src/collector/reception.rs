@@ -8,8 +8,9 @@ use crate::check::{self, SourceFile};
 use crate::synopsis;
 use crate::tree::{YamlNode, YamlValue};
 
-/// Returns for each of `signals` whether its pipelines have other receivers, or receivers with other settings. If that
-/// cannot be told, any difference of the files counts. Takes time in proportion to the size of the files.
+/// Returns for each of `signals` whether its pipelines have other receivers, or receivers with other settings.
+///
+/// If that cannot be told, any difference of the files counts. Takes time in proportion to the size of the files.
 #[must_use]
 pub fn differs<const N: usize>(earlier: &Files, new: &Files, signals: [&str; N]) -> [bool; N] {
     let roots = [earlier, new].map(merged);

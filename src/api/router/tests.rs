@@ -80,9 +80,9 @@ async fn each_route_requires_the_expected_role() {
         let is_admin_path = admin_paths.iter().any(|path| route.endpoint.path.starts_with(path));
         let required = if route.endpoint.path.starts_with("/api/v1/session") {
             Role::Viewer
-        } else if route.endpoint.path == "/api/v1/enrollment-tokens" && route.endpoint.method == Method::POST {
-            Role::Operator
-        } else if route.endpoint.path == "/api/v1/agents/{uid}/logs" {
+        } else if route.endpoint.path == "/api/v1/enrollment-tokens" && route.endpoint.method == Method::POST
+            || route.endpoint.path == "/api/v1/agents/{uid}/logs"
+        {
             Role::Operator
         } else if is_admin_path || changes_cluster {
             Role::Admin

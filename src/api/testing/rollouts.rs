@@ -37,7 +37,7 @@ impl TestApp {
     /// Returns the version that an agent should run, as `NAME@NUMBER`.
     pub(crate) fn desired_version(&self, uid: InstanceUid) -> Option<String> {
         let fleet = self.memory.view().fleet;
-        let release = fleet.desired(fleet.agent(uid).unwrap()).version?;
+        let release = fleet.desired(fleet.agent(uid)?).version?;
         Some(format!("{}@{}", release.configuration, release.version))
     }
 

@@ -143,10 +143,11 @@ impl Operator {
             ..PutGroup::default()
         });
         let replaces = self.clients.oracle.fleet().open_rollouts().map(|open| open.id).collect();
-        match self.propose_retrying(Change { replaces, ..put.into() }.into()).await {
-            Outcome::Changed { rollout: Some(rollout), .. } => Ok(rollout),
-            outcome => bail!("the staged rollout did not start: {outcome:?}"),
-        }
+        let outcome = self.propose_retrying(Change { replaces, ..put.into() }.into()).await;
+        let Outcome::Changed { rollout: Some(rollout), .. } = outcome else {
+            bail!("the staged rollout did not start: {outcome:?}");
+        };
+        Ok(rollout)
     }
 
     async fn steer(&mut self, rollout: RolloutId, command: RolloutCommand) {
