@@ -90,7 +90,7 @@ impl Standing {
             }
             _ if !is_connected => (Displaced, None),
             _ if agent.is_unhealthy() && trial.bad_health.precedes_offer && trial.timed_out_at.is_none() => {
-                until(answer_by, Pending, Excused)
+                if agent.runs(&rollout.to) { (Excused, None) } else { until(answer_by, Pending, Excused) }
             }
             _ if agent.is_unhealthy() => (Suspect, trial.fails_at(rules.unhealthy_limit_ms()).map(|(at, _)| at)),
             _ if is_stale => (Stale, None),

@@ -36,6 +36,20 @@ fn silent_agents_delay_a_batch_and_do_not_grow_it() {
 }
 
 #[test]
+fn agents_that_were_unhealthy_before_delay_no_batch() {
+    let seconds_with = |unhealthy| {
+        let mut world = prod(0, 100);
+        world.set_sick(0..unhealthy, true);
+        world.run(1);
+        world.edit(put("prod").version(2));
+        world.run_until(600, "the release settles", |world| world.rollout("prod").settled_at.is_some())
+    };
+    // They do not count as working, so the batches grow more slowly.
+    let (without, with) = (seconds_with(0), seconds_with(30));
+    assert!(with <= 2 * without, "{with} s instead of {without} s");
+}
+
+#[test]
 fn agents_that_are_away_are_not_awaited_and_get_the_release_when_they_return() {
     let mut world = prod(0, 30);
     world.disconnect(0..20, ReleaseReason::Lost);
