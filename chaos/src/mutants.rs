@@ -7,8 +7,8 @@ use ampora_raft::mutants::Mutant;
 
 /// Returns the invariant that must detect the bug, or two invariants if either may detect it first.
 ///
-/// The list is empty for a bug that needs edits of groups or agents that leave. The simulation skips those, because the
-/// model in `src/rollouts` detects them.
+/// The list is empty for a bug that needs previews of changes, or groups with different plans. The simulation skips
+/// those, because the model in `src/rollouts` detects them.
 pub fn expected(mutant: Mutant) -> &'static [&'static str] {
     match mutant {
         Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],
@@ -31,18 +31,15 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::PauseIgnored => &["paused_means_paused"],
         Mutant::RollbackKeepsSent | Mutant::RollbackEndsEarly => &["rollback_reaches_all"],
         Mutant::EvidenceIgnored => &["stage_needs_evidence"],
-        Mutant::MovesNotAnnounced
-        | Mutant::NewcomersAdmitted
-        | Mutant::QuarantineLeftBehind
-        | Mutant::CanariesNotReplaced => &[],
+        Mutant::QuarantineLeftBehind => &["quarantine_holds"],
+        Mutant::CanariesNotReplaced => &["good_release_completes"],
+        Mutant::MovesNotAnnounced | Mutant::NewcomersAdmitted => &[],
     }
 }
 
-/// Returns whether a run detected the bug as expected. `violations` contains one violation per line.
-pub fn is_detected(mutant: Mutant, violations: &str) -> bool {
-    let lines = violations.lines();
-    let names = lines.filter_map(|line| line.split(": ").nth(1));
-    names.into_iter().any(|name| expected(mutant).contains(&name))
+/// Returns the first violation that detects the bug as expected. `violations` contains one violation per line.
+pub fn detection(mutant: Mutant, violations: &str) -> Option<&str> {
+    violations.lines().find(|line| line.split(": ").nth(1).is_some_and(|name| expected(mutant).contains(&name)))
 }
 
 #[cfg(test)]
@@ -74,6 +71,8 @@ mod tests {
             "paused_means_paused",
             "rollback_reaches_all",
             "stage_needs_evidence",
+            "quarantine_holds",
+            "good_release_completes",
         ] {
             let mut mutants = Mutant::VARIANTS.iter();
             assert!(mutants.any(|mutant| expected(*mutant) == [name]), "{name}");
@@ -83,8 +82,9 @@ mod tests {
     #[test]
     fn an_unexpected_violation_does_not_count() {
         let mutant = Mutant::AckBeforeFlush;
-        assert!(is_detected(mutant, "seed 3: acked_survives: entry 7\n"));
-        assert!(is_detected(mutant, "seed 3: starts: x\nseed 3: acked_survives: y\n"));
-        assert!(!is_detected(mutant, "seed 3: log: acked_survives: no\n"));
+        let expected = "seed 3: acked_survives: entry 7";
+        assert_eq!(detection(mutant, expected), Some(expected));
+        assert_eq!(detection(mutant, &format!("seed 3: starts: x\n{expected}\n")), Some(expected));
+        assert_eq!(detection(mutant, "seed 3: log: acked_survives: no\n"), None);
     }
 }

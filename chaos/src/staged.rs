@@ -2,11 +2,11 @@
 
 use ampora_agents::duties::leases;
 use ampora_raft::ids::ConfigHash;
-use anyhow::Context;
 use tokio::sync::oneshot;
 
 use crate::clients::{assign_quarantined, roll_out_by_percent, roll_out_to_canaries};
 use crate::drills::CLOCK_AHEAD_MS;
+use crate::invariants::describe;
 use crate::rng::Rng;
 use crate::world::{RECOVERY_US, World, true_wall_time};
 
@@ -21,23 +21,26 @@ impl World {
     pub(crate) fn roll_out_in_stages(&mut self, seed: u64) -> anyhow::Result<()> {
         let (clients, rng, (ready, is_ready)) = (self.clients.clone(), Rng::new(seed, 3), oneshot::channel());
         if seed % 8 == 1 {
-            let settled = self.operate(roll_out_to_canaries(clients, rng, ready), Some((seed, is_ready)))?;
+            let settled =
+                self.operate(roll_out_to_canaries(clients, rng, ready), Some((seed, is_ready)), "liveness")?;
             self.expect_everywhere(settled, "rollback_reaches_all");
-            self.operate(assign_quarantined(self.clients.clone(), Rng::new(seed, 5)), None)?;
+            self.operate(assign_quarantined(self.clients.clone(), Rng::new(seed, 5)), None, "liveness")?;
         } else {
             self.set_planner_clock_ahead();
-            let good = self.operate(roll_out_by_percent(clients, rng, ready), Some((seed, is_ready)))?;
-            self.expect_everywhere(good, "good_release_completes");
+            let invariant = "good_release_completes";
+            let good = self.operate(roll_out_by_percent(clients, rng, ready), Some((seed, is_ready)), invariant)?;
+            self.expect_everywhere(good, invariant);
         }
         Ok(())
     }
 
     /// Runs an operator to its end. With `faults`, injects the faults of that seed once the operator signals it.
-    /// Returns `None` if an invariant was violated.
+    /// An operator that waits in vain violates `invariant`. Returns `None` if any invariant was violated.
     fn operate<T: Send + 'static>(
         &mut self,
         operator: impl Future<Output = anyhow::Result<T>> + Send + 'static,
         mut faults: Option<(u64, oneshot::Receiver<()>)>,
+        invariant: &'static str,
     ) -> anyhow::Result<Option<T>> {
         let (ended, mut result) = oneshot::channel();
         self.client_machine.spawn(async move { drop(ended.send(operator.await)) });
@@ -48,7 +51,11 @@ impl World {
             }
             self.step();
         }
-        self.is_clean().then(|| result.try_recv().context("the operator has not finished")?).transpose()
+        if self.is_clean() && result.is_empty() {
+            let open: Vec<_> = self.oracle.fleet().open_rollouts().map(|open| describe(open)).collect();
+            self.trace.violation(invariant, format_args!("the operator waits in vain: {}", open.join("; ")));
+        }
+        self.is_clean().then(|| result.try_recv()?).transpose()
     }
 
     /// Checks that all agents run a version once the cluster has recovered.

@@ -67,19 +67,15 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         let name = &mutant.to_string();
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut found_by = None;
-        run_on_all_cores(program, &seeds, Some(name), |seed, text| {
+        run_on_all_cores(program, &seeds, Some(name), |_, text| {
             // a bug may also violate other invariants, but that does not prove that the expected check works
-            let expected = text.filter(|text| mutants::is_detected(*mutant, text));
-            if let (None, Some(text)) = (&found_by, expected) {
-                found_by = Some((seed, text));
-            }
+            found_by = text.and_then(|text| mutants::detection(*mutant, &text).map(str::to_owned));
             Ok(found_by.is_none())
         })?;
         match found_by {
-            Some((seed, text)) => {
+            Some(violation) => {
                 found += 1;
-                let first = text.lines().next().unwrap_or_default();
-                writeln!(out, "mutant {name}: found by seed {seed}: {first}")?;
+                writeln!(out, "mutant {name}: found by {violation}")?;
             }
             None => {
                 let expected = mutants::expected(*mutant).join(" or ");

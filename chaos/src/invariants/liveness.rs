@@ -18,6 +18,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, DispatchState, Obstacle};
 
+use super::describe;
 use crate::clients::AgentState;
 
 /// The state that is checked.
@@ -109,7 +110,7 @@ fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
 fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
     let mut unsettled = fleet.open_rollouts().filter(|open| open.settled_at.is_none());
     let rollout = unsettled.find(|open| open.progress.obstacle != Some(Obstacle::Outnumbered))?;
-    Some(format!("a rollout is unfinished: {rollout:?}"))
+    Some(describe(rollout))
 }
 
 fn hex(hash: &[u8]) -> String {

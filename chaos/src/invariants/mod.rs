@@ -28,6 +28,7 @@ use ampora_agents::server::AgentServer;
 use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
+use ampora_raft::records::{Rollout, RolloutCounts};
 use ampora_raft::rows::Row;
 pub use bounded::Sizes;
 use parking_lot::Mutex;
@@ -215,7 +216,7 @@ impl Oracle {
     }
 }
 
-/// Records changes of sessions, health and deliveries in the trace, because they often explain a violation.
+/// Records changes of sessions, health, deliveries and rollouts in the trace, because they often explain a violation.
 fn trace_row_change(changed: &RowChange<'_>) {
     let trace = changed.trace;
     match (&changed.before, &changed.after) {
@@ -251,8 +252,23 @@ fn trace_row_change(changed: &RowChange<'_>) {
                 trace.note("fleet", format_args!("{} is {health:?}", after.uid));
             }
         }
+        (_, Some(Row::Rollout(rollout))) => trace.note("fleet", format_args!("{}", describe(rollout))),
         (_, Some(_) | None) => {}
     }
+}
+
+/// Says in one line how far a rollout has come.
+pub(crate) fn describe(rollout: &Rollout) -> String {
+    let Rollout { id, state, current_stage, progress, .. } = rollout;
+    let RolloutCounts { agents, confirmed, failed, unhealthy, .. } = progress.counts;
+    let place = match (rollout.settled_at, rollout.stages.last()) {
+        (Some(_), _) => "its release has settled".to_owned(),
+        (None, Some(stage)) => format!("stage {current_stage} is {:?}", stage.state),
+        (None, None) => "no stage is open".to_owned(),
+    };
+    let obstacle = progress.obstacle.map(|obstacle| format!(", blocked by {obstacle:?}")).unwrap_or_default();
+    let counts = format!("{confirmed} of {agents} confirmed, {failed} failed, {unhealthy} unhealthy");
+    format!("rollout {id} is {state:?}, {place}, {counts}{obstacle}")
 }
 
 /// Returns the receiver of a server message.

@@ -4,7 +4,7 @@
 //! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout resumes.
 //!   The entry that labels the agent follows the pause in the log, so this also holds on partitioned nodes.
 //! - `no_early_start`: no agent receives the version before the start time, whatever the clock of the planner says.
-//! - `quarantine_holds`: no agent receives a quarantined version that is assigned again.
+//! - `quarantine_holds`: no agent receives a quarantined version that is assigned again, even by another group.
 //! - `stage_needs_evidence`: no stage of any rollout passes before its version has worked on an agent.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,5 @@
 //! Simulated operators that roll out versions in stages, and tell the oracle which offers they have allowed.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,9 +7,10 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
+use ampora_raft::proposal::{Arrival, Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
 use ampora_raft::records::{Gates, Pace, Stage, StageScope, StageState, StagedPlan};
 use ampora_raft::selector::Selector;
+use ampora_rollouts::phase::SOAK_MIN_MS;
 use anyhow::{Context, bail};
 use tokio::sync::oneshot;
 
@@ -56,7 +56,8 @@ pub(crate) async fn roll_out_to_canaries(
     };
     let rollout = operator.start(version, plan).await?;
     operator.until_first_stage(rollout, |_| true).await;
-    tokio::time::sleep(PAUSE / 2).await;
+    // The empty stage must stay open beyond its soak time.
+    tokio::time::sleep(Duration::from_millis(SOAK_MIN_MS) + PAUSE / 2).await;
     operator.label(0..EARLY_CANARIES).await;
     ready.send(()).ok();
 
@@ -69,7 +70,7 @@ pub(crate) async fn roll_out_to_canaries(
     Ok(settled)
 }
 
-/// Assigns the settled version, and then the quarantined one again.
+/// Assigns the settled version, and then the quarantined one again: in its group, and in a new one that takes all agents.
 pub(crate) async fn assign_quarantined(clients: Clients, rng: Rng) -> anyhow::Result<()> {
     let mut operator = Operator { clients, rng, name: "quarantine".to_owned(), calls: 0 };
     let fleet = operator.clients.oracle.fleet();
@@ -79,12 +80,25 @@ pub(crate) async fn assign_quarantined(clients: Clients, rng: Rng) -> anyhow::Re
     for release in group.settled.iter().chain([quarantined]) {
         operator.propose_retrying(assign(release.version, Pace::AllAtOnce)).await;
     }
+    let heir = PutGroup {
+        assign: Assign::version("edge", Some(quarantined.version)),
+        pace: Some(Pace::AllAtOnce),
+        ..overriding_group("heir", Selector::everyone())
+    };
+    let arrival = Arrival {
+        group: Arc::clone(&heir.name),
+        sources: vec![Arc::clone(&group.name)],
+        only_source: Some(Arc::clone(&group.name)),
+        releases: vec![group.settled.as_ref().map(|settled| settled.id)],
+    };
+    let edits = vec![Edit::PutGroup(heir), Edit::Arrive(arrival)];
+    operator.propose_retrying(Change { edits, ..Change::default() }.into()).await;
     tokio::time::sleep(PAUSE / 2).await;
     Ok(())
 }
 
-/// Schedules a good version for a quarter of the agents, and advances it to all. Signals `ready` once fault injection
-/// may begin. Returns the hash of the version.
+/// Schedules a good version for a quarter of the agents, takes those out of the group, and advances it to all once others
+/// have replaced them. Signals `ready` once fault injection may begin. Returns the hash of the version.
 pub(crate) async fn roll_out_by_percent(
     clients: Clients,
     rng: Rng,
@@ -98,8 +112,17 @@ pub(crate) async fn roll_out_by_percent(
     operator.allow(hash, Allowed::Share { agents: QUARTER_MAX, from_us });
     let start_at = Some(true_wall_time(&trace) + SCHEDULED_IN_MS);
     let rollout = operator.start(version, StagedPlan { start_at, ..two_stages(StageScope::Percent(25), 2) }).await?;
-    // Faults begin once the canaries have answered, because other agents may take the place of one that is cut off.
     operator.until_first_stage(rollout, |state| state != StageState::Running).await;
+
+    let fleet = operator.clients.oracle.fleet();
+    let size = fleet.rollout(rollout).and_then(|it| it.stages.first()).context("no stage")?.size as usize;
+    let leavers = operator.runners(&fleet, hash);
+    let gone = leavers.len();
+    operator.label(leavers).await;
+    operator.allow(hash, Allowed::Share { agents: gone + QUARTER_MAX, from_us });
+    operator.propose_retrying(Edit::PutGroup(overriding_group("leavers", Selector::parse("canary")?)).into()).await;
+    // Faults begin once the new canaries have answered, because other agents may take the place of one that is cut off.
+    operator.until(|fleet| operator.runners(fleet, hash).len() >= gone + size).await;
     ready.send(()).ok();
 
     operator.until_first_stage(rollout, |state| state == StageState::Waiting).await;
@@ -116,6 +139,11 @@ fn two_stages(scope: StageScope, soak_seconds: u32) -> StagedPlan {
     StagedPlan { stages: vec![first, rest], ..StagedPlan::default() }
 }
 
+/// Returns a group without an assignment that takes its agents from the group `all`.
+fn overriding_group(name: &str, selector: Selector) -> PutGroup {
+    PutGroup { name: name.into(), selector: Some(selector), priority: Some(1), ..PutGroup::default() }
+}
+
 impl Operator {
     /// Makes all agents healthy, and has them run a new version. Returns its hash.
     async fn settle_fleet(&mut self) -> anyhow::Result<ConfigHash> {
@@ -128,6 +156,13 @@ impl Operator {
         })
         .await;
         Ok(hash)
+    }
+
+    /// Returns the numbers of the agents that have confirmed a version.
+    fn runners(&self, fleet: &Fleet, hash: ConfigHash) -> Vec<usize> {
+        let agents = self.clients.agents.lock();
+        let runs_it = |uid| fleet.agent_record(uid).is_some_and(|record| record.running_hash() == Some(hash));
+        (0..AGENTS).filter(|number| runs_it(agents[*number].uid)).collect()
     }
 
     fn allow(&self, hash: ConfigHash, allowed: Allowed) {
@@ -178,8 +213,8 @@ impl Operator {
         }
     }
 
-    /// Puts agents into the first stage.
-    async fn label(&mut self, numbers: Range<usize>) {
+    /// Gives agents the label `canary`.
+    async fn label(&mut self, numbers: impl IntoIterator<Item = usize>) {
         for number in numbers {
             let agent = self.clients.agents.lock()[number].uid;
             let labels = vec![("canary".into(), "yes".into())];
