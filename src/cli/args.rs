@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use super::client::args::ClientCommand;
-use super::client::{CollectorArgs, OpenArgs};
+use super::client::{CollectorArgs, DemoArgs};
 use super::simulate::SimulateCommand;
 
 /// Control plane for fleets of telemetry agents that speak OpAMP.
@@ -82,7 +82,7 @@ const CONNECTION_OPTIONS: [&str; 7] = ["url", "token", "ca_file", "client_cert",
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a temporary node with a simulated fleet and open its dashboard, until Ctrl-C
-    Demo(OpenArgs),
+    Demo(DemoArgs),
     /// Run a node in the foreground, until SIGTERM or Ctrl-C
     #[command(after_help = "\
 Examples:

@@ -152,6 +152,7 @@ fn build_plan(args: SimulateAgents) -> SimulationPlan {
         own_metrics: args.own_metrics.then_some(OwnMetrics {
             interval: Duration::from_secs_f64(args.export_seconds),
             items_per_second: args.traffic,
+            swing: 0.0,
         }),
         seed: args.seed,
     }

@@ -43,6 +43,8 @@ pub struct OwnMetrics {
     pub interval: Duration,
     /// The spans, metric points and log records that arrive at each agent, if it has a pipeline for them.
     pub items_per_second: [u32; 3],
+    /// The share, below 1, by which the traffic of all agents rises and falls together within some minutes.
+    pub swing: f64,
 }
 
 /// The parameters of a run.

@@ -22,7 +22,7 @@ pub struct DashboardArgs {
 
 /// Whether to open a browser.
 #[derive(Debug, Clone, Copy, Args)]
-pub struct OpenArgs {
+pub(super) struct OpenArgs {
     /// Only print the link; this is the default outside a terminal
     #[arg(long)]
     no_open: bool,

@@ -59,7 +59,7 @@ mod watch;
 pub(super) use capacity::check_capacity;
 pub use check::CollectorArgs;
 pub(super) use check::check_collector;
-pub use dashboard::OpenArgs;
+pub use demo::DemoArgs;
 pub(super) use demo::demo;
 pub use error::ClientError;
 

@@ -61,7 +61,7 @@ impl Exports {
     async fn run(self: Arc<Self>, mut launches: watch::Receiver<Launch>) {
         loop {
             let launch = launches.borrow_and_update().clone();
-            let process = Process::new(&launch, self.settings.items_per_second, SystemClock.wall_time());
+            let process = Process::new(&launch, self.settings, SystemClock.wall_time());
             let mut tick = tokio::time::interval(self.settings.interval);
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
             tick.reset();

@@ -1,6 +1,7 @@
-//! The own metrics of a collector under steady traffic, with the names and attributes of version 0.164.
+//! The own metrics of a collector, with the names and attributes of version 0.164.
 
 use std::collections::BTreeMap;
+use std::f64::consts::TAU;
 
 use ampora_proto::wire::{AnyValue, KeyValue, any_value};
 use ampora_time::WallTime;
@@ -8,6 +9,7 @@ use ampora_time::WallTime;
 use super::otlp::{AGGREGATION_TEMPORALITY_CUMULATIVE, Metric, NumberDataPoint, Points, ScopeItems, unix_nano};
 use super::pipelines::{Exporter, Fault, Pipelines, SIGNALS, kind};
 use crate::message::key_value;
+use crate::plan::OwnMetrics;
 
 /// The items of each signal, as the names of metrics call them.
 const ITEMS: [&str; 3] = ["spans", "metric_points", "log_records"];
@@ -16,13 +18,16 @@ const ITEMS: [&str; 3] = ["spans", "metric_points", "log_records"];
 const QUEUE_CAPACITY: f64 = 1000.0;
 const REQUESTS_PER_SECOND: f64 = 5.0;
 
+/// The periods of the two waves that make the traffic swing, in seconds.
+const WAVE_SECONDS: [f64; 2] = [230.0, 610.0];
+
 /// The description of every metric. Its length gives an export the size of a real one.
 const DESCRIPTION: &str =
     "A figure that a simulated collector reports about its own work, as a real collector would do. [Alpha]";
 
 /// The metrics of one process at one instant.
 pub(super) struct Metrics {
-    pub(super) items_per_second: [u32; 3],
+    pub(super) settings: OwnMetrics,
     pub(super) started: WallTime,
     pub(super) now: WallTime,
 }
@@ -101,7 +106,7 @@ impl Metrics {
 
     /// Returns the metrics of the process, whose needs grow with its traffic.
     fn process(&self) -> Scope {
-        let traffic: f64 = self.items_per_second.into_iter().map(f64::from).sum();
+        let traffic: f64 = self.settings.items_per_second.into_iter().map(f64::from).sum();
         let (bytes, cores) = (90e6 + traffic * 20e3, 0.005 + traffic * 25e-6);
         let mut scope = Scope::default();
         for (name, seconds) in [("uptime", self.seconds()), ("cpu_seconds", self.seconds() * cores)] {
@@ -123,9 +128,15 @@ impl Metrics {
         self.now.ms_since(self.started) as f64 / 1000.0
     }
 
-    /// Returns a share of the items of a signal that arrive in some seconds.
+    /// Returns a share of the items of a signal that have arrived in the last seconds.
     fn items(&self, signal: usize, share: f64, seconds: f64) -> f64 {
-        (f64::from(self.items_per_second[signal]) * share * seconds).round()
+        let now = self.now.as_ms() as f64 / 1000.0;
+        let wave_integral = |period: f64| {
+            let sine = |time: f64| (TAU * time / period + signal as f64).sin();
+            (sine(now) - sine(now - seconds)) * period / TAU
+        };
+        let surplus_seconds = self.settings.swing * WAVE_SECONDS.map(wave_integral).iter().sum::<f64>() / 2.0;
+        (f64::from(self.settings.items_per_second[signal]) * share * (seconds + surplus_seconds)).round()
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "collectors count whole items and bytes")]

@@ -1,4 +1,4 @@
-//! One process of a simulated collector. Under steady traffic, its reports are functions of the time since its start.
+//! One process of a simulated collector. Its reports are functions of its start and of the current time.
 
 use ampora_proto::wire::KeyValue;
 use ampora_time::WallTime;
@@ -8,22 +8,23 @@ use super::metrics::Metrics;
 use super::otlp::{self, LogRecord, SEVERITY_ERROR, SEVERITY_INFO, ScopeItems};
 use super::pipelines::{Fault, SIGNALS};
 use crate::message::key_value;
+use crate::plan::OwnMetrics;
 
 #[derive(Debug)]
 pub(super) struct Process<'a> {
     launch: &'a Launch,
-    items_per_second: [u32; 3],
+    settings: OwnMetrics,
     started: WallTime,
 }
 
 impl<'a> Process<'a> {
-    pub(super) fn new(launch: &'a Launch, items_per_second: [u32; 3], started: WallTime) -> Self {
-        Self { launch, items_per_second, started }
+    pub(super) fn new(launch: &'a Launch, settings: OwnMetrics, started: WallTime) -> Self {
+        Self { launch, settings, started }
     }
 
     /// Encodes the export of own metrics at `now`.
     pub(super) fn metrics(&self, now: WallTime) -> Vec<u8> {
-        let metrics = Metrics { items_per_second: self.items_per_second, started: self.started, now };
+        let metrics = Metrics { settings: self.settings, started: self.started, now };
         otlp::encode_request(self.resource(), metrics.scopes(&self.launch.pipelines))
     }
 
@@ -41,18 +42,19 @@ impl<'a> Process<'a> {
     pub(super) fn failure_log(&self, now: WallTime) -> Option<Vec<u8>> {
         let lines = self.launch.pipelines.exporters.iter().filter_map(|((signal, id), exporter)| {
             let host = exporter.server.as_ref().map_or("", |(host, _)| host);
-            let (severity, text, error) = match exporter.fault.filter(|_| self.items_per_second[*signal] > 0)? {
-                Fault::UnknownHost => (
-                    SEVERITY_INFO,
-                    "Exporting failed. Will retry the request after interval.",
-                    format!("dial tcp: lookup {host}: no such host"),
-                ),
-                Fault::Rejected => (
-                    SEVERITY_ERROR,
-                    "Exporting failed. Dropping data.",
-                    "not retryable error: the backend responded with HTTP Status Code 401".to_owned(),
-                ),
-            };
+            let (severity, text, error) =
+                match exporter.fault.filter(|_| self.settings.items_per_second[*signal] > 0)? {
+                    Fault::UnknownHost => (
+                        SEVERITY_INFO,
+                        "Exporting failed. Will retry the request after interval.",
+                        format!("dial tcp: lookup {host}: no such host"),
+                    ),
+                    Fault::Rejected => (
+                        SEVERITY_ERROR,
+                        "Exporting failed. Dropping data.",
+                        "not retryable error: the backend responded with HTTP Status Code 401".to_owned(),
+                    ),
+                };
             let attributes = [("otelcol.component.id", &**id), ("otelcol.signal", SIGNALS[*signal]), ("error", &error)];
             Some(line(now, severity, text, attributes.map(|(key, value)| key_value(key, value)).into()))
         });

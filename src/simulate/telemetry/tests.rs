@@ -1,11 +1,14 @@
 //! Checks when a simulated collector restarts, and reads its reports with the decoder of the server.
 
-use ampora_flow::{Cause, Level, Report, State, Track, decode_logs, decode_metrics};
+use std::time::Duration;
+
+use ampora_flow::{Cause, Level, Report, Signal, State, Track, decode_logs, decode_metrics};
 
 use super::process::Process;
 use super::*;
 use crate::agent::SimulatedAgent;
 use crate::message::single_file;
+use crate::plan::OwnMetrics;
 
 const START: WallTime = WallTime::from_ms(1_800_000_000_000);
 const CONFIG: &str = "
@@ -25,6 +28,10 @@ fn config(body: &str) -> wire::AgentRemoteConfig {
     wire::AgentRemoteConfig { config, config_hash: body.to_owned().into() }
 }
 
+fn steady(items_per_second: [u32; 3]) -> OwnMetrics {
+    OwnMetrics { interval: Duration::from_secs(60), items_per_second, swing: 0.0 }
+}
+
 fn launch(body: &str) -> Launch {
     Launch { pipelines: PipelineCache::default().pipelines(&config(body)), ..Launch::default() }
 }
@@ -32,7 +39,7 @@ fn launch(body: &str) -> Launch {
 /// Returns the report of a server that has had an export in each of the first minutes of a collector.
 fn report_after(minutes: u64, body: &str) -> Report {
     let launch = launch(body);
-    let (process, mut track) = (Process::new(&launch, [200, 100, 40], START), Track::new(START));
+    let (process, mut track) = (Process::new(&launch, steady([200, 100, 40]), START), Track::new(START));
     for now in (1..=minutes).map(|minute| START + minute * 60_000) {
         track.record(&decode_metrics(process.metrics(now).into()).unwrap().unwrap(), now).unwrap();
     }
@@ -52,8 +59,21 @@ fn traffic_follows_the_pipelines_of_the_configuration() {
 }
 
 #[test]
+fn traffic_swings_within_its_bounds() {
+    let launch = launch(CONFIG);
+    let process = Process::new(&launch, OwnMetrics { swing: 0.1, ..steady([1000; 3]) }, START);
+    let mut track = Track::new(START);
+    let rates = (1..=12).map(|minute| START + minute * 60_000).filter_map(|now| {
+        track.record(&decode_metrics(process.metrics(now).into()).unwrap().unwrap(), now).unwrap();
+        Some(track.report(now)?.signals[Signal::Logs].sent)
+    });
+    let (least, most) = rates.fold((f64::MAX, 0.0_f64), |(least, most), rate| (least.min(rate), most.max(rate)));
+    assert!((900.0..980.0).contains(&least) && (1020.0..1100.0).contains(&most), "{least} to {most}");
+}
+
+#[test]
 fn an_export_of_three_pipelines_has_the_size_of_a_real_one() {
-    let bytes = Process::new(&launch(CONFIG), [20; 3], START).metrics(START + 60_000).len();
+    let bytes = Process::new(&launch(CONFIG), steady([20; 3]), START).metrics(START + 60_000).len();
     assert!((7_000..8_000).contains(&bytes), "{bytes}");
 }
 
@@ -68,11 +88,11 @@ fn an_invalid_host_and_the_marker_lose_data() {
     ] {
         let loss = report_after(minutes, body).loss.unwrap();
         assert_eq!((loss.signal.name(), loss.cause), (signal, cause));
-        let log = Process::new(&launch(body), [20; 3], START).failure_log(START).unwrap();
+        let log = Process::new(&launch(body), steady([20; 3]), START).failure_log(START).unwrap();
         assert_eq!(decode_logs(log.into()).unwrap()[0].level, level);
     }
     let launch = launch(CONFIG);
-    let healthy = Process::new(&launch, [20; 3], START);
+    let healthy = Process::new(&launch, steady([20; 3]), START);
     assert_eq!(healthy.failure_log(START), None);
     assert_eq!(decode_logs(healthy.startup_log().into()).unwrap().len(), 3);
 }

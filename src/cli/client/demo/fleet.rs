@@ -1,5 +1,5 @@
 //! Creates the fleet of the demo, and starts its three rollouts. The first waits for agents that never confirm, the
-//! second is rejected by its agents, and the third loses data until the data gate stops it.
+//! second is rejected by its agents, and the third loses data until the data gate pauses it.
 //!
 //! Like a real fleet, the demo fleet is created through OpAMP and the REST API.
 
@@ -10,7 +10,7 @@ use ampora_rest::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
-use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
+use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
 use ampora_rest::rollouts::START_ROLLOUT;
 use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
 
@@ -21,6 +21,9 @@ use crate::client::naming::list_agents;
 
 /// The time between two exports of own metrics. The data gate needs one export before a change, and three after it.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
+
+/// The share by which the traffic rises and falls.
+const SWING: f64 = 0.08;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
@@ -44,7 +47,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
         NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
     ];
-    start_rollout(client, &PROD_NODES, stages).await?;
+    start_rollout(client, &PROD_NODES, stages, OnGate::Rollback).await?;
 
     let lower = format!("16 # {BAD_MARKER}: gateways refuse this");
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", &lower).await?;
@@ -53,13 +56,15 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
 }
 
 /// Rolls out a version with a wrong endpoint, once the agents have reported a past that the gate can compare with.
-pub(super) async fn lose_data(client: &Client) -> Result<(), CliError> {
-    tokio::time::sleep(EXPORT_INTERVAL).await;
+///
+/// The gate only pauses this rollout, so that the loss stays visible until the user rolls it back.
+pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), CliError> {
+    tokio::time::sleep(delay.max(EXPORT_INTERVAL)).await;
     let filter = format!("group={}, flow=flowing", PAYMENTS.name);
     wait_for_agents(client, PAYMENTS.size(), Some(filter), |_| true).await?;
     edit(client, &PAYMENTS, "Keep audit logs in the EU", "audit.example.com", "audit.eu.invalid").await?;
     let canary = NewStage { percent: Some(20), soak_seconds: Some(600), ..stage("canary") };
-    start_rollout(client, &PAYMENTS, vec![canary]).await
+    start_rollout(client, &PAYMENTS, vec![canary], OnGate::Pause).await
 }
 
 fn stage(name: &str) -> NewStage {
@@ -67,11 +72,20 @@ fn stage(name: &str) -> NewStage {
 }
 
 /// Rolls out the newest version in these stages, and then everywhere.
-async fn start_rollout(client: &Client, group: &Group, mut stages: Vec<NewStage>) -> Result<(), CliError> {
+async fn start_rollout(
+    client: &Client,
+    group: &Group,
+    mut stages: Vec<NewStage>,
+    on_gate: OnGate,
+) -> Result<(), CliError> {
     stages.push(NewStage { percent: Some(100), ..stage("everywhere") });
     let replaces = client.call(SHOW_GROUP.at([group.name])).await?.body.rollout;
-    let request =
-        NewRollout { stages: Some(stages), replaces, ..NewRollout::new(group.name.to_owned(), newest(group)) };
+    let request = NewRollout {
+        stages: Some(stages),
+        on_gate: Some(on_gate),
+        replaces,
+        ..NewRollout::new(group.name.to_owned(), newest(group))
+    };
     client.call(START_ROLLOUT.call().body(&request)).await?;
     Ok(())
 }
@@ -99,7 +113,11 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             resume: false,
             labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             // Agents without telemetry have traffic too, in case a user switches it on.
-            own_metrics: Some(OwnMetrics { interval: EXPORT_INTERVAL, items_per_second: traffic.unwrap_or([20; 3]) }),
+            own_metrics: Some(OwnMetrics {
+                interval: EXPORT_INTERVAL,
+                items_per_second: traffic.unwrap_or([20; 3]),
+                swing: SWING,
+            }),
             seed,
         };
         fleets.push(SimulatedFleet::start(plan).await?);

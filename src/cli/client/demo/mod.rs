@@ -6,10 +6,12 @@ mod fleet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use ampora_base::config::{self, Config, Sources};
 use ampora_base::process::restrict_umask;
 use ampora_base::telemetry::logs::Logs;
+use clap::Args;
 use tokio::sync::oneshot;
 
 use super::dashboard::{self, OpenArgs};
@@ -30,8 +32,18 @@ const SETTINGS: [&str; 6] = [
     "rollout.confirm_timeout_seconds=86400",
 ];
 
+/// The arguments of `ampora demo`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct DemoArgs {
+    #[command(flatten)]
+    open: OpenArgs,
+    /// The time before the rollout that loses data; some minutes give the charts a past
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    calm_seconds: u32,
+}
+
 /// Runs the demo until Ctrl-C. It ignores configuration files and the environment, so it cannot change a real node.
-pub(crate) fn demo(args: OpenArgs, process: &ProcessContext, server: &dyn Server) -> Result<(), CliError> {
+pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server) -> Result<(), CliError> {
     restrict_umask();
     let directory = tempfile::TempDir::with_prefix("ampora-demo-").map_err(CliError::Simulate)?;
     let sources = Sources {
@@ -65,7 +77,7 @@ pub(crate) fn demo(args: OpenArgs, process: &ProcessContext, server: &dyn Server
 async fn run_fleet(
     (opamp, admin): (SocketAddr, SocketAddr),
     directory: &Path,
-    args: OpenArgs,
+    args: DemoArgs,
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
     let token =
@@ -85,13 +97,13 @@ async fn run_fleet(
          command line       ampora status --data-dir {directory}\n\
          another link       ampora dashboard --data-dir {directory}\n\
          \n\
-         Within a minute, a version for the group `payments` loses logs, and the data gate stops it.\n\
+         A version for the group `payments` will lose logs, and the data gate will pause its rollout.\n\
          Ctrl-C stops the demo and removes its data. The dashboard:\n",
         directory = directory.display()
     ));
-    dashboard::run(&context, args).await?;
+    dashboard::run(&context, args.open).await?;
     // By now the user may have changed the fleet, which is no reason to stop the demo.
-    if let Err(error) = fleet::lose_data(&context.client).await {
+    if let Err(error) = fleet::lose_data(&context.client, Duration::from_secs(args.calm_seconds.into())).await {
         print_note(&format!("The rollout for `payments` did not start: {error}"));
     }
     std::future::pending().await
