@@ -84,7 +84,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
   return {
     width,
     height,
-    padding: [MARKER_ROOM, 14, 0, 0],
+    padding: [MARKER_ROOM, 18, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: { x: { range: [startOf(times), times.at(-1)!] }, y: { range: [0, Math.max(most, ticks.at(-1)!)] } },

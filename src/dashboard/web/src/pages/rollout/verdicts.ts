@@ -51,7 +51,8 @@ const DELIVERED: Measure = {
 }
 const FAILED: Measure = {
   title: 'Failed or refused',
-  of: ({ accepted, refused, sent, failed }) => ratio(failed + refused, Math.max(accepted, sent + failed) + refused),
+  of: ({ accepted, refused, filtered, sent, failed }) =>
+    ratio(failed + refused, Math.max(accepted - filtered, sent + failed) + refused),
 }
 const QUEUE: Measure = { title: 'Fullest queue', of: ({ queue_share }) => queue_share }
 
