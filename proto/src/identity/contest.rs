@@ -39,7 +39,7 @@ pub(super) struct Displaced {
     pub(super) seniority: Seniority,
     /// The time at which it was displaced.
     pub(super) at: BootTime,
-    /// The time of its last message or pong, counting only those from [`GRACE_MS`] after its displacement onwards.
+    /// The time of its last message or pong, counting only those from [`super::GRACE_MS`] after its displacement onwards.
     pub(super) alive_at: Option<BootTime>,
     pub(super) probe: Probe,
 }
@@ -51,7 +51,7 @@ pub(super) struct Newcomer {
     pub(super) fingerprint: Option<u64>,
 }
 
-/// The other agents that use a uid. They are forgotten once all of them have been inactive for [`ALIAS_MS`].
+/// The other agents that use a uid. They are forgotten once all of them have been inactive for [`super::ALIAS_MS`].
 #[derive(Debug, Default)]
 pub(super) struct Contest {
     pub(super) displaced: Vec<Displaced>,

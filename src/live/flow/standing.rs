@@ -57,7 +57,7 @@ impl From<State> for Standing {
 pub struct Standings(Arc<[(InstanceUid, Standing)]>);
 
 impl Standings {
-    /// Returns the standings in `reported`, which are [the same](Self::is_same) as these if none has changed.
+    /// Returns the standings in `reported`, which are the same as these if none has changed.
     #[must_use]
     pub fn replaced_by(&self, mut reported: Vec<(InstanceUid, Standing)>) -> Self {
         // Two nodes report an agent that has just moved.
