@@ -39,7 +39,7 @@ pub(super) struct Displaced {
     pub(super) seniority: Seniority,
     /// The time at which it was displaced.
     pub(super) at: BootTime,
-    /// The time of its last message or pong, counting only those from [`super::GRACE_MS`] after its displacement onwards.
+    /// The time of its last message or pong, from [`super::GRACE_MS`] after its displacement onwards.
     pub(super) alive_at: Option<BootTime>,
     pub(super) probe: Probe,
 }
