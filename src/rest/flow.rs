@@ -407,6 +407,6 @@ pub struct LogLine {
     pub at: String,
     /// `debug`, `info`, `warn` or `error`.
     pub level: Arc<str>,
-    /// The message, followed by the error that it reports.
+    /// The ID of the component in brackets, the message, and the error that it reports.
     pub message: Arc<str>,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DecodeError,
-    otlp::{self, KeyValue, LogRecord},
+    otlp::{self, InstrumentationScope, KeyValue, LogRecord},
 };
 
 /// The most lines that one request yields. This is the size of a collector's batch.
@@ -16,6 +16,10 @@ pub const MAX_LINES: usize = 512;
 pub const MAX_LINE_BYTES: usize = 2048;
 /// The attributes that hold the reason for a failure.
 const REASONS: [&[u8]; 2] = [b"exception.message", b"error"];
+/// The attribute of a scope that names the component which wrote its lines.
+const COMPONENT: &[u8] = b"otelcol.component.id";
+/// A collector's scopes are much smaller. Larger ones are not read, because each line would read its scope again.
+const MAX_SCOPE_BYTES: usize = 1024;
 
 /// The severity of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,28 +54,44 @@ pub struct LogLine {
     pub at: WallTime,
     /// The severity.
     pub level: Level,
-    /// The message, followed by the reason for a failure. Its only control characters are tabs and line feeds. It is
-    /// not redacted.
+    /// The component, the message, and the reason for a failure. Its only control characters are tabs and line feeds.
+    /// It is not redacted.
     pub text: String,
 }
 
-/// Decodes an `ExportLogsServiceRequest` into its first [`MAX_LINES`] lines.
+/// Decodes an `ExportLogsServiceRequest` into its first [`MAX_LINES`] lines, in the order of their times.
 ///
 /// # Errors
 /// Fails if the request is too large or malformed.
 pub fn decode_logs(body: Bytes) -> Result<Vec<LogLine>, DecodeError> {
     let mut lines = Vec::new();
-    otlp::for_each(body, |record: LogRecord| {
+    otlp::for_each(body, |record: LogRecord, scope| {
         if lines.len() < MAX_LINES {
-            lines.push(line(record)?);
+            lines.push(line(record, scope)?);
         }
         Ok(())
     })?;
+    // A request lists the lines component by component.
+    lines.sort_by_key(|line| line.at);
     Ok(lines)
 }
 
-fn line(record: LogRecord) -> Result<LogLine, DecodeError> {
-    let mut text = String::from_utf8_lossy(&record.body.unwrap_or_default().string_value).into_owned();
+/// Returns `[ID] ` if a scope belongs to a component, and otherwise nothing.
+fn component_prefix(scope: &Bytes) -> Result<String, DecodeError> {
+    if scope.len() <= MAX_SCOPE_BYTES {
+        for attribute in InstrumentationScope::decode(scope.clone())?.attributes {
+            let KeyValue { key, value } = KeyValue::decode(attribute)?;
+            if let Some(id) = value.filter(|_| key == COMPONENT) {
+                return Ok(format!("[{}] ", String::from_utf8_lossy(&id.string_value)));
+            }
+        }
+    }
+    Ok(String::new())
+}
+
+fn line(record: LogRecord, scope: &Bytes) -> Result<LogLine, DecodeError> {
+    let mut text = component_prefix(scope)?;
+    text.push_str(&String::from_utf8_lossy(&record.body.unwrap_or_default().string_value));
     for attribute in record.attributes {
         let KeyValue { key, value } = KeyValue::decode(attribute)?;
         if let Some(reason) = value.filter(|value| REASONS.contains(&&*key) && !value.string_value.is_empty()) {

@@ -25,7 +25,7 @@ use crate::{
 /// Fails if the request is too large or malformed.
 pub fn decode_metrics(body: Bytes) -> Result<Option<Sample>, DecodeError> {
     let mut builder = Builder::default();
-    otlp::for_each(body, |metric: Metric| {
+    otlp::for_each(body, |metric: Metric, _| {
         let (Some(meaning), Some(points)) = (meaning(&metric.name), metric.sum.or(metric.gauge)) else {
             return Ok(());
         };

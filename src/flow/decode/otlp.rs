@@ -18,8 +18,17 @@ pub(super) struct Request {
 /// `ResourceMetrics`, `ScopeMetrics`, `ResourceLogs` or `ScopeLogs`. Each lists its children in the same field.
 #[derive(Message)]
 pub(super) struct Parent {
+    /// The `Resource` or the `InstrumentationScope`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) origin: Bytes,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub(super) children: Vec<Bytes>,
+}
+
+#[derive(Message)]
+pub(super) struct InstrumentationScope {
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) attributes: Vec<Bytes>,
 }
 
 #[derive(Message)]
@@ -87,18 +96,19 @@ pub(super) struct AnyValue {
     pub(super) int_value: Option<i64>,
 }
 
-/// Calls `visit` with each `Metric` or `LogRecord` of a request.
+/// Calls `visit` with each `Metric` or `LogRecord` of a request, and with its encoded [`InstrumentationScope`].
 pub(super) fn for_each<M: Message + Default>(
     body: Bytes,
-    mut visit: impl FnMut(M) -> Result<(), DecodeError>,
+    mut visit: impl FnMut(M, &Bytes) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     if body.len() > MAX_REQUEST_BYTES {
         return Err(DecodeError::TooLarge);
     }
     for resource in Request::decode(body)?.resources {
         for scope in Parent::decode(resource)?.children {
-            for item in Parent::decode(scope)?.children {
-                visit(M::decode(item)?)?;
+            let Parent { origin, children } = Parent::decode(scope)?;
+            for item in children {
+                visit(M::decode(item)?, &origin)?;
             }
         }
     }

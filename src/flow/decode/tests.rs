@@ -14,7 +14,11 @@ fn bytes(message: &impl Message) -> Bytes {
 }
 
 fn request(items: Vec<Bytes>) -> Bytes {
-    let resource = Parent { children: vec![bytes(&Parent { children: items })] };
+    request_of_scopes(&[Parent { children: items, ..Parent::default() }])
+}
+
+fn request_of_scopes(scopes: &[Parent]) -> Bytes {
+    let resource = Parent { children: scopes.iter().map(bytes).collect(), ..Parent::default() };
     bytes(&Request { resources: vec![bytes(&resource)] })
 }
 
@@ -139,4 +143,19 @@ fn log_lines_have_their_reason_and_are_bounded() {
     assert!(lines[1].text.len() <= MAX_LINE_BYTES && lines[1].text.ends_with("é…"));
     assert_eq!([0, 1, 2].map(|n| lines[n].level), [Level::Error, Level::Warn, Level::Info]);
     assert_eq!(lines.len(), MAX_LINES);
+}
+
+#[test]
+fn log_lines_name_their_component_and_are_in_the_order_of_time() {
+    let scope = |attributes, ms: u64, body: &str| Parent {
+        origin: bytes(&InstrumentationScope { attributes }),
+        children: vec![bytes(&LogRecord {
+            time_unix_nano: ms * 1_000_000,
+            body: Some(text(body)),
+            ..LogRecord::default()
+        })],
+    };
+    let exporter = vec![attribute("otelcol.signal", text("logs")), attribute("otelcol.component.id", text("otlp/2"))];
+    let lines = decode_logs(request_of_scopes(&[scope(vec![], 2, "Ready"), scope(exporter, 1, "Starting")])).unwrap();
+    assert_eq!(lines.iter().map(|line| &*line.text).collect::<Vec<_>>(), ["[otlp/2] Starting", "Ready"]);
 }
