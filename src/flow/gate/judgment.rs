@@ -38,7 +38,7 @@ pub struct Judgment {
     pub verdict: Verdict,
     /// Whether the evidence for [`Verdict::Losing`] justifies a rollback. Otherwise the rollout may only pause.
     pub may_roll_back: bool,
-    /// One or two sentences for the operator, which name the signal and the place of a loss.
+    /// A few sentences for the operator, which name the signal and the place of a loss, and what to check.
     pub text: String,
     /// The loss that the text describes.
     pub loss: Option<Loss>,

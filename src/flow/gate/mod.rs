@@ -201,7 +201,7 @@ impl Gate<'_> {
         let undecided = suspected.len() + waiting + self.count(|vote| matches!(vote, Vote::Awaited));
         let is_confirmed = confirmed.len() * 2 >= active && (confirmed.len() > 1 || undecided == 0);
         let place = format!("on {affected} of {}, {loss}", agents(active));
-        let (verdict, text) = match comparison {
+        let (verdict, mut text) = match comparison {
             Comparison::Suffers => {
                 (Verdict::Backend, format!("Both versions lose {signal}, so neither is blamed: {place}."))
             }
@@ -224,6 +224,10 @@ impl Gate<'_> {
         let witnesses = confirmed.iter().filter(|loss| loss.cause != Cause::Silent).count();
         let is_compared = matches!(comparison, Comparison::Works(_)) && loss.cause != Cause::Silent;
         let may_roll_back = verdict == Verdict::Losing && is_compared && witnesses > 1;
+        if verdict == Verdict::Losing {
+            let weakness = if may_roll_back { "" } else { " The evidence is too weak for an automatic rollback." };
+            text = format!("{text} {}{weakness}", advice(loss.cause));
+        }
         Some(Ruling { verdict, may_roll_back, text, loss: Some(loss.clone()) })
     }
 
@@ -279,7 +283,7 @@ impl Gate<'_> {
         } else if self.count(|vote| matches!(vote, Vote::Judged(_) | Vote::Idle)) > 0 {
             Ruling::plain(Verdict::TooLittleTraffic, "The new version has too little traffic to be judged.".into())
         } else {
-            Ruling::plain(Verdict::NoTelemetry, "No agent on the new version reports its own metrics.".into())
+            Ruling::plain(Verdict::NoTelemetry, "No agent on the new version has reported its own metrics yet.".into())
         }
     }
 
@@ -301,6 +305,18 @@ fn commonest<'a>(losses: &[&'a Loss]) -> Option<&'a Loss> {
         *counts.entry(*loss).or_insert(0usize) += 1;
     }
     counts.into_iter().rev().max_by_key(|(_, count)| *count).map(|(loss, _)| loss)
+}
+
+/// Returns the place where an operator should look first.
+const fn advice(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Failing => "Check the exporter's credentials, path and queue size.",
+        Cause::Stuck => "Check the exporter's endpoint and TLS settings.",
+        Cause::Refusing => "Check the memory limiter and the exporters' queue sizes.",
+        Cause::Backlog => "Check the exporter's batch size and number of consumers.",
+        Cause::Filtered | Cause::Missing => "If that is intended, declare it as an expected drop.",
+        Cause::Silent => "Check the receiver's endpoint and its pipelines.",
+    }
 }
 
 fn agents(count: usize) -> String {

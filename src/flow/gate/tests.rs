@@ -42,7 +42,9 @@ fn each_fault_is_caught_within_three_exports_and_its_place_is_named() {
             let (at, judgment) = rollout.decision(seed);
             let text =
                 format!("The new version loses logs: on 2 of 2 agents, {place}. The old version works on 2 agents.");
-            assert_eq!((judgment.verdict, &judgment.text), (Verdict::Losing, &text), "{name}");
+            let advised = format!("{text} {}", super::advice(judgment.loss.as_ref().unwrap().cause));
+            assert!(judgment.verdict == Verdict::Losing && judgment.text.starts_with(&advised), "{name}: {judgment:?}");
+            assert_eq!(judgment.text.ends_with("too weak for an automatic rollback."), !judgment.may_roll_back);
             assert!(at <= THIRD_EXPORT, "{name}");
             assert_eq!(judgment.may_roll_back, rollout.new.receives, "silence only pauses: {name}");
             assert_eq!((judgment.new.losing, judgment.old.losing, judgment.old.reporting), (2, 0, 2));

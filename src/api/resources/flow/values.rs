@@ -81,7 +81,7 @@ pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
         SilenceCause::Starting => "The first report is due about a minute after the collector starts.",
         SilenceCause::OwnReaders => {
             "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
-             configs check` prints the lines that keep both."
+             check collector` prints the lines that keep both."
         }
         SilenceCause::MetricsOff => {
             "The configuration switches the collector's metrics off. Remove `level: none`, or the empty `metrics` key, \

@@ -18,7 +18,9 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         lines.push(("expected drop", joined(drops, ", ")));
     }
     if let Some(RolloutData { verdict, text, new, old, .. }) = &rollout.data {
-        lines.push(("data", format!("{}: {}", spaced(verdict), cell(text))));
+        let is_reason = rollout.reason.as_ref().is_some_and(|reason| reason.ends_with(text));
+        let explanation = if is_reason { String::new() } else { format!(": {}", cell(text)) };
+        lines.push(("data", format!("{}{explanation}", spaced(verdict))));
         let sides = [("new version", new), ("old version", old)].into_iter().filter(|(_, side)| side.agents > 0);
         lines.extend(sides.map(|(title, side)| (title, side_text(side))));
     }
@@ -27,7 +29,7 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
 
 fn side_text(side: &DataSide) -> String {
     let text =
-        format!("{}, {} with traffic, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
+        format!("{}, {} reporting, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
     match side.examples.first() {
         Some(uid) => format!("{text}, such as {uid}"),
         None => text,
