@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use ampora_test_kit::{Output, Process, Signal};
+use serde_json::Value;
 
 /// The transport between a client and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,6 +214,28 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     /// Returns how often the collector exited right after starting.
     pub(crate) fn failed_starts(&self) -> usize {
         self.count_in_output("Agent process exited unexpectedly")
+    }
+
+    /// Returns how long each shutdown of the collector took. One that has not ended by itself is left out.
+    pub(crate) fn shutdowns(&self) -> Vec<Duration> {
+        let log = self.process.log();
+        let lines: Vec<Value> = log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        let saying = |message| lines.iter().filter(move |line| line["msg"] == message);
+        let duration = |end: &Value| {
+            let start = saying("sending shutdown signal to agent process").find(|start| start["pid"] == end["pid"])?;
+            Duration::try_from_secs_f64(end["ts"].as_f64()? - start["ts"].as_f64()?).ok()
+        };
+        saying("Agent process successfully stopped.").filter_map(duration).collect()
+    }
+
+    /// Returns the configuration that the supervisor has written for its collector, with all secrets.
+    pub(crate) fn collector_file(&self) -> String {
+        fs::read_to_string(self.dir.join("supervisor-store/effective.yaml")).unwrap()
+    }
+
+    /// Sends a signal to the supervisor, but not to its collector.
+    pub(crate) fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     fn count_in_output(&self, text: &str) -> usize {

@@ -1,7 +1,7 @@
 //! The environment of a test: a directory with a node, and functions that wait for the state of agents.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_rest::agents::{Agent, AgentState, ConfigCondition, SHOW_EFFECTIVE_CONFIG};
@@ -26,7 +26,17 @@ pub(crate) struct Testbed {
 
 /// A directory that is kept if the test fails. It contains the logs of all processes.
 #[derive(Debug)]
-struct TestDir(TempDir);
+pub(crate) struct TestDir(TempDir);
+
+impl TestDir {
+    pub(crate) fn new() -> Self {
+        Self(TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap())
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
 
 impl Drop for TestDir {
     fn drop(&mut self) {
@@ -39,20 +49,19 @@ impl Drop for TestDir {
 
 impl Testbed {
     pub(crate) fn new(settings: &[&str]) -> Self {
-        let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let dir = TestDir(dir);
+        let dir = TestDir::new();
         // A version that fails on the only agent of a group is rolled back after this time. The long timeout keeps such
         // a rollback from interfering with the tests.
         let timeout = "rollout.confirm_timeout_seconds=600";
         // An ephemeral port could be taken while the node restarts.
         let opamp = format!("127.0.0.1:{}", free_port());
-        let node = AMPORA.start_in(dir.0.path(), &[&[timeout, &format!("opamp.listen={opamp}")], settings].concat());
+        let node = AMPORA.start_in(dir.path(), &[&[timeout, &format!("opamp.listen={opamp}")], settings].concat());
         Self { node, opamp, dir }
     }
 
     /// Creates a directory for a client.
     pub(crate) fn client_dir(&self, name: &str) -> PathBuf {
-        let dir = self.dir.0.path().join(name);
+        let dir = self.dir.path().join(name);
         fs::create_dir(&dir).unwrap();
         dir
     }

@@ -1,4 +1,6 @@
-//! Tests the data gate with official supervisors, and with a collector that has OTLP exporters and common processors.
+//! Tests own telemetry and the data gate with official supervisors and collectors under traffic.
 
 mod nightly;
+mod reporting;
+mod site;
 mod traffic;

@@ -16,10 +16,13 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 /// The time between two requests of a sender.
-const TICK: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_millis(500);
 
 /// The items of each signal in a request.
-const ITEMS: usize = 20;
+const ITEMS: usize = 50;
+
+/// The items of each signal that a collector gets in a second of steady traffic.
+pub(super) const RATE: f64 = 100.0;
 
 /// When the applications send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,11 +68,11 @@ impl Traffic {
         self.runtime.spawn(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            for tick in (0..70).cycle() {
+            for tick in (0..14).cycle() {
                 ticks.tick().await;
                 let sends = match *pattern.borrow() {
                     Pattern::Steady => true,
-                    Pattern::Bursts => tick < 10,
+                    Pattern::Bursts => tick < 2,
                     Pattern::Nothing => false,
                     Pattern::AvoidsCanaries => !is_canary,
                 };

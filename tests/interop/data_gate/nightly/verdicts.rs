@@ -1,0 +1,244 @@
+//! Rolls versions out to two canaries beside two other collectors. The gate must stop each one that loses data, and must
+//! blame none for a loss that is not its fault.
+//!
+//! With `--nocapture`, the tests print the times and the texts for `docs/data-gate.md`.
+
+use std::thread;
+use std::time::Duration;
+
+use ampora_rest::data_gate::{DataVerdict, ExpectedDrop};
+use ampora_rest::flow::Signal;
+use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
+use ampora_rest::rollouts::{Gate, ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
+use ampora_test_kit::requests::{stage, version};
+use ampora_test_kit::{Stopwatch, TIMEOUT, label, within};
+
+use super::{GOOD, SHORT};
+use crate::interop::clients::Supervisor;
+use crate::interop::data_gate::site::{GROUP, Layout, Route, Site};
+use crate::interop::data_gate::traffic::Pattern;
+
+/// The time within which the gate must have decided.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Collectors with their default interval of own metrics. Many of them start at once, which takes time.
+const REAL_TIME: Layout = Layout { interval: Duration::from_secs(60), apply_timeout: Duration::from_secs(20), ..SHORT };
+
+/// A change of [`GOOD`] that loses data.
+struct Fault {
+    name: &'static str,
+    replace: [&'static str; 2],
+    signal: Signal,
+    /// The component that the verdict must name.
+    place: &'static str,
+    /// The result. Receivers that fall silent are weak evidence, which only pauses.
+    state: RolloutState,
+}
+
+const WRONG_ENDPOINT: Fault = Fault {
+    name: "a wrong endpoint",
+    replace: ["${env:BACKEND}/logs", "127.0.0.1:1/logs"],
+    signal: Signal::Logs,
+    place: "exporter `otlp_http/logs`",
+    state: RolloutState::RolledBack,
+};
+
+const FAULTS: [Fault; 7] = [
+    WRONG_ENDPOINT,
+    Fault { name: "a backend that answers 401", replace: ["known-for-logs", "unknown"], ..WRONG_ENDPOINT },
+    Fault {
+        name: "a TLS mismatch",
+        replace: ["http://${env:BACKEND}/logs", "https://${env:BACKEND}/logs"],
+        ..WRONG_ENDPOINT
+    },
+    Fault {
+        name: "a filter that drops all",
+        replace: ["log.body ==", "log.body !="],
+        place: "processor `filter/noise`",
+        ..WRONG_ENDPOINT
+    },
+    Fault {
+        name: "a moved receiver",
+        replace: ["${env:RECEIVER_PORT}", "0"],
+        signal: Signal::Traces,
+        place: "receiver `otlp`",
+        state: RolloutState::Paused,
+    },
+    Fault {
+        name: "a removed pipeline",
+        replace: ["    logs: {receivers", "    # logs: {receivers"],
+        signal: Signal::Logs,
+        place: "receiver `otlp`",
+        state: RolloutState::Paused,
+    },
+    Fault {
+        name: "one of two exporters is broken",
+        replace: ["${env:BACKEND}/archive", "127.0.0.1:1/archive"],
+        signal: Signal::Traces,
+        place: "exporter `otlp_http/archive`",
+        state: RolloutState::RolledBack,
+    },
+];
+
+/// A site whose collectors return to [`GOOD`] after each rollout.
+struct Trials {
+    site: Site,
+    good_hash: String,
+}
+
+impl Trials {
+    fn start(layout: Layout) -> Self {
+        let site = Site::start(layout, &[]);
+        Self { good_hash: site.deploy(GOOD), site }
+    }
+
+    /// Waits until all collectors run the good version and have a past with it. Then starts a rollout of the changed
+    /// version, whose first stage waits for an operator once it has passed, and returns its ID.
+    fn roll_out(&self, [old, new]: [&str; 2], expected_drop: Option<ExpectedDrop>) -> String {
+        let node = self.site.node();
+        self.site.until_running(&self.good_hash);
+        thread::sleep(2 * self.site.layout.interval + Duration::from_secs(10));
+        assert!(GOOD.contains(old), "{old}");
+        node.create_version("edge", &GOOD.replace(old, new));
+        let selector = Some("canary=true".to_owned());
+        let canaries = NewStage { selector, advance: Some(StageAdvance::Manual), ..NewStage::default() };
+        let plan = NewRollout {
+            replaces: node.group(GROUP).rollout,
+            stages: Some(vec![canaries, stage(100)]),
+            expected_drop,
+            ..NewRollout::new(GROUP.to_owned(), version("edge", None))
+        };
+        node.call(&START_ROLLOUT.call().body(&plan)).id
+    }
+
+    /// Waits for a state of a rollout, or until a gate has stopped it.
+    fn until(&self, id: &str, what: &str, condition: impl Fn(&Rollout) -> bool) -> Rollout {
+        within(VERDICT_TIMEOUT).every(Duration::from_millis(500)).until(what, || {
+            let rollout = self.site.node().rollout(id);
+            if rollout.gate.is_some() || condition(&rollout) { Ok(rollout) } else { Err(format!("{rollout:#?}")) }
+        })
+    }
+
+    /// Waits until a gate has stopped the rollout, or its first stage has passed.
+    fn until_decided(&self, id: &str, name: &str) -> Rollout {
+        let began = Stopwatch::now();
+        let rollout = self.until(id, name, |rollout| rollout.stages[0].state == StageState::Waiting);
+        let (interval, text) = (self.site.layout.interval, rollout.data.as_ref().map_or("", |data| &data.text));
+        eprintln!("{name}, with exports every {interval:?}: decided after {} s: {text}", began.elapsed().as_secs());
+        rollout
+    }
+
+    fn until_rolled_back(&self, id: &str) -> Rollout {
+        let is_over = |rollout: &Rollout| rollout.state == RolloutState::RolledBack;
+        self.site.node().within(2 * TIMEOUT).until_rollout(id, "the canaries have returned", is_over)
+    }
+
+    fn roll_back(&self, id: &str) {
+        self.site.node().call(&ROLL_BACK_ROLLOUT.at([id]));
+        self.until_rolled_back(id);
+    }
+
+    fn assert_stopped(&self, fault: &Fault) {
+        let (name, id) = (fault.name, self.roll_out(fault.replace, None));
+        let offers_to_others = || self.site.supervisors[2..].iter().map(Supervisor::offers).sum::<usize>();
+        let offers_before = offers_to_others();
+        let mut rollout = self.until_decided(&id, name);
+        assert_eq!((&rollout.gate, rollout.stage), (&Some(Gate::Data), Some(0)), "{name}: {rollout:#?}");
+        if fault.state == RolloutState::RolledBack {
+            rollout = self.until_rolled_back(&id);
+        }
+        let data = rollout.data.as_ref().unwrap();
+        let found = (&rollout.state, &data.verdict, data.signal, data.old.agents);
+        assert_eq!(found, (&fault.state, &DataVerdict::Losing, Some(fault.signal), 2), "{name}: {rollout:#?}");
+        for text in [&data.text, rollout.reason.as_ref().unwrap()] {
+            assert!(text.contains(fault.place) && text.contains(&format!("loses {}", fault.signal)), "{name}: {text}");
+        }
+        if fault.state == RolloutState::Paused {
+            self.roll_back(&id);
+        }
+        assert_eq!(offers_to_others(), offers_before, "{name}: the version has reached more than the canaries");
+    }
+
+    /// Asserts that the first stage passes with one of these verdicts, and returns the canaries to the good version.
+    fn assert_passes(&self, id: &str, name: &str, verdicts: &[DataVerdict]) {
+        let rollout = self.until_decided(id, name);
+        let is_expected = rollout.data.as_ref().is_some_and(|data| verdicts.contains(&data.verdict));
+        assert!(rollout.gate.is_none() && is_expected, "{name}: {rollout:#?}");
+        self.roll_back(id);
+    }
+
+    /// Starts a harmless rollout, and waits until its canaries have confirmed.
+    fn soak(&self, marker: &str) -> String {
+        let id = self.roll_out(["oslo", marker], None);
+        self.until(&id, "the canaries have confirmed", |rollout| rollout.counts.confirmed == 2);
+        id
+    }
+}
+
+#[test]
+fn every_way_to_lose_data_is_stopped_within_five_minutes_at_the_default_interval() {
+    thread::scope(|scope| {
+        for fault in &FAULTS {
+            scope.spawn(|| Trials::start(REAL_TIME).assert_stopped(fault));
+            // The sites do not restart their collectors all at once.
+            thread::sleep(Duration::from_secs(5));
+        }
+    });
+}
+
+#[test]
+fn losses_are_stopped_one_after_another_behind_a_proxy() {
+    let trials = Trials::start(Layout { route: Route::Nginx, ..SHORT });
+    for fault in &FAULTS {
+        trials.assert_stopped(fault);
+    }
+}
+
+#[test]
+fn no_version_is_blamed_for_its_traffic_or_its_backend() {
+    use DataVerdict::{Backend, Ok, TooLittleTraffic};
+    let trials = Trials::start(SHORT);
+    let traffic = &trials.site.traffic;
+
+    let sampling = ExpectedDrop { traces: Some(90), ..ExpectedDrop::default() };
+    let id = trials.roll_out(["sampling_percentage: 100", "sampling_percentage: 10"], Some(sampling));
+    trials.assert_passes(&id, "a declared sampling rate", &[Ok]);
+
+    let id = trials.roll_out(["exporters: [otlp_http/logs]", "exporters: [otlp_http/archive]"], None);
+    trials.assert_passes(&id, "another exporter takes the logs over", &[Ok]);
+
+    let id = trials.roll_out(["oslo", "lisbon"], None);
+    traffic.set_backend_down(true);
+    let is_noticed = |rollout: &Rollout| rollout.data.as_ref().is_some_and(|data| data.verdict == Backend);
+    let rollout = trials.until(&id, "the outage is noticed", is_noticed);
+    assert!(rollout.gate.is_none() && rollout.stages[0].state != StageState::Waiting, "{rollout:#?}");
+    traffic.set_backend_down(false);
+    trials.assert_passes(&id, "the backend was down for all", &[Ok]);
+
+    let id = trials.roll_out(["oslo", "perth"], None);
+    traffic.set_pattern(Pattern::AvoidsCanaries);
+    trials.assert_passes(&id, "the senders stay with the neighbours", &[Ok, TooLittleTraffic]);
+
+    traffic.set_pattern(Pattern::Bursts);
+    trials.assert_passes(&trials.roll_out(["oslo", "accra"], None), "bursts", &[Ok, TooLittleTraffic]);
+
+    traffic.set_pattern(Pattern::Nothing);
+    trials.assert_passes(&trials.roll_out(["oslo", "hanoi"], None), "no traffic", &[TooLittleTraffic]);
+}
+
+#[test]
+fn no_version_is_blamed_for_a_new_leader_or_a_killed_node() {
+    // The verdict takes longer than the confirmation, so that it is still open when the cluster changes.
+    let mut trials = Trials::start(Layout { route: Route::Haproxy, interval: Duration::from_secs(10), ..SHORT });
+
+    let id = trials.soak("quito");
+    let successor = trials.site.cluster.other_node(trials.site.node().leader());
+    trials.site.node().run(&["cluster", "transfer-leader", &successor.to_string()]);
+    trials.assert_passes(&id, "the leader has changed", &[DataVerdict::Ok]);
+
+    let id = trials.soak("tunis");
+    let agents = trials.site.node().agents();
+    let canary = agents.iter().find(|agent| label(agent, "canary") == Some("true")).unwrap();
+    trials.site.cluster.kill(canary.owner_node.unwrap());
+    trials.assert_passes(&id, "the owner of a canary was killed", &[DataVerdict::Ok]);
+}

@@ -1,0 +1,50 @@
+//! One official supervisor reports its collector's metrics and its log, and the data gate reads those metrics.
+
+use std::time::Duration;
+
+use ampora_rest::data_gate::DataVerdict;
+use ampora_rest::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
+use ampora_rest::rollouts::{Gate, RolloutState};
+
+use super::site::{GROUP, Layout, Route, Site};
+use crate::interop::clients::CollectorVersion;
+
+/// A configuration for the small collector, which has no exporter that uses the network.
+const WORKING: &str = r#"
+receivers: {otlp: {protocols: {http: {endpoint: "127.0.0.1:${env:RECEIVER_PORT}"}}}}
+exporters: {debug: {}, nop: {}}
+service:
+  pipelines:
+    traces: {receivers: [otlp], exporters: [debug]}
+    logs: {receivers: [otlp], exporters: [debug]}
+"#;
+
+const LAYOUT: Layout = Layout {
+    route: Route::OnlyNode,
+    collector: CollectorVersion::Newest,
+    collectors: 1,
+    interval: Duration::from_secs(1),
+    apply_timeout: Duration::from_secs(8),
+};
+
+#[test]
+fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() {
+    let site = Site::start(LAYOUT, &[]);
+    let (node, hash) = (site.node(), site.deploy(WORKING));
+    site.until_flowing();
+    site.until_running(&hash);
+
+    site.deploy(&WORKING.replacen("[debug]", "[nop]", 1));
+    let id = node.group(GROUP).rollout.unwrap();
+    let rollout = node.until_rollout(&id, "a gate stops the rollout", |rollout| rollout.gate.is_some());
+    let data = rollout.data.as_ref().unwrap();
+    let found = (&rollout.state, &rollout.gate, &data.verdict, data.signal);
+    let expected = (&RolloutState::Paused, &Some(Gate::Data), &DataVerdict::Losing, Some(Signal::Traces));
+    assert_eq!(found, expected, "{rollout:#?}");
+
+    let uid = node.agents()[0].instance_uid.to_string();
+    node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 600 }));
+    node.call_until(&SHOW_AGENT_LOGS.at([&uid]), "the receiver's line arrives", |log| {
+        log.items.iter().any(|line| &*line.message == "[otlp] Starting HTTP server")
+    });
+}

@@ -1,0 +1,149 @@
+//! A cluster, and supervised collectors that are under traffic and send their own metrics to it.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use ampora_rest::agents::{Agent, AgentState};
+use ampora_rest::flow::{FlowState, SHOW_AGENT_FLOW, Signal, Telemetry};
+use ampora_rest::groups::PutGroup;
+use ampora_test_kit::requests::{assigning_at_once, put_group};
+use ampora_test_kit::{Cluster, Node, Process, TIMEOUT, free_port, is_healthy, proxy, runs};
+
+use super::traffic::{RATE, Traffic};
+use crate::AMPORA;
+use crate::interop::clients::{CollectorVersion, Supervisor};
+use crate::interop::testbed::TestDir;
+
+/// The only group.
+pub(super) const GROUP: &str = "everyone";
+
+/// The way by which the collectors reach Ampora.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    OnlyNode,
+    FirstOfThreeNodes,
+    /// The shipped file for three nodes, which has no sticky sessions.
+    Nginx,
+    /// Like [`Self::Nginx`].
+    Haproxy,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Layout {
+    pub(super) route: Route,
+    pub(super) collector: CollectorVersion,
+    /// The number of collectors. The first two have the label `canary=true`.
+    pub(super) collectors: usize,
+    /// The interval of their own metrics.
+    pub(super) interval: Duration,
+    /// The time within which a collector must have restarted. A supervisor confirms a configuration only after it.
+    pub(super) apply_timeout: Duration,
+}
+
+pub(super) struct Site {
+    pub(super) supervisors: Vec<Supervisor>,
+    pub(super) traffic: Traffic,
+    pub(super) cluster: Cluster,
+    pub(super) layout: Layout,
+    _proxy: Option<Process>,
+    _dir: TestDir,
+}
+
+impl Site {
+    /// Starts everything, and waits until the supervisors are ready for a configuration.
+    pub(super) fn start(layout: Layout, settings: &[&str]) -> Self {
+        let settings = [&["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"], settings].concat();
+        let (mut cluster, dir) = (AMPORA.cluster_of_one(&settings), TestDir::new());
+        cluster.keep_addresses(1);
+        if layout.route != Route::OnlyNode {
+            cluster.join_two();
+            cluster.keep_addresses(2);
+            cluster.keep_addresses(3);
+        }
+        let (proxy, address) = match layout.route {
+            Route::OnlyNode | Route::FirstOfThreeNodes => None,
+            Route::Nginx => Some(proxy::cluster::nginx(&cluster, dir.path())),
+            Route::Haproxy => Some(proxy::cluster::haproxy(&cluster, dir.path())),
+        }
+        .unzip();
+        let (opamp, traffic) = (address.unwrap_or(cluster[1].opamp_addr), Traffic::start());
+        let start_supervisor = |index| {
+            let (home, port, is_canary) = (dir.path().join(format!("agent-{index}")), free_port(), index < 2);
+            fs::create_dir(&home).unwrap();
+            traffic.send_to(port, is_canary);
+            let file = supervisor_file(layout, [opamp, traffic.backend], port, is_canary);
+            Supervisor::run(&home, layout.collector, &file)
+        };
+        let supervisors = (0..layout.collectors).map(start_supervisor).collect();
+        // A supervisor that is still starting may overwrite an offer with its initial configuration.
+        cluster[1].until_agents("all collectors have started", |agents| {
+            agents.iter().filter(|agent| agent.config.effective_hash.is_some()).count() == layout.collectors
+        });
+        Self { supervisors, traffic, cluster, layout, _proxy: proxy, _dir: dir }
+    }
+
+    /// Returns a node that is running.
+    pub(super) fn node(&self) -> &Node {
+        &self.cluster[self.cluster.other_node(0)]
+    }
+
+    /// Gives all collectors a new version at once, with telemetry. Returns its hash.
+    pub(super) fn deploy(&self, yaml: &str) -> String {
+        let (_, hash) = self.node().create_version("edge", yaml);
+        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
+        self.node().call(&put_group(GROUP, &group));
+        hash
+    }
+
+    /// Waits until all collectors are connected and healthy with this version.
+    pub(super) fn until_running(&self, hash: &str) {
+        self.node().within(2 * TIMEOUT).until_agents("all collectors run the version", |agents| {
+            let is_connected = |agent: &Agent| agent.state == AgentState::Connected.into();
+            agents.iter().all(|agent| is_connected(agent) && runs(agent, hash) && is_healthy(agent) == Some(true))
+        });
+    }
+
+    /// Waits until each collector's metrics show that it accepts and sends the spans of steady traffic.
+    pub(super) fn until_flowing(&self) {
+        for agent in self.node().agents() {
+            let show = SHOW_AGENT_FLOW.at([&agent.instance_uid.to_string()]);
+            self.node().call_until(&show, "the figures are true", |flow| {
+                let is_true = |rate: f64| (rate / RATE - 1.0).abs() < 0.2;
+                flow.state == FlowState::Flowing.into()
+                    && flow.signals.is_some_and(|it| is_true(it.traces.accepted) && is_true(it.logs.accepted))
+                    && flow.exporters.iter().any(|it| it.signal == Signal::Traces && is_true(it.sent))
+            });
+        }
+    }
+
+    /// Returns the process IDs of the collectors.
+    pub(super) fn processes(&self) -> Vec<Option<u32>> {
+        self.supervisors.iter().map(Supervisor::collector).collect()
+    }
+}
+
+fn supervisor_file(layout: Layout, [opamp, backend]: [SocketAddr; 2], port: u16, is_canary: bool) -> String {
+    format!(
+        "server: {{endpoint: 'ws://{opamp}/v1/opamp'}}
+capabilities: {{accepts_remote_config: true, reports_available_components: true, reports_own_logs: true}}
+agent:
+  executable: {wrapper}
+  config_apply_timeout: {apply_timeout:?}
+  bootstrap_timeout: 30s
+  orphan_detection_interval: 1s
+  env:
+    OTELCOL_DIR: {collectors}
+    RECEIVER_PORT: '{port}'
+    BACKEND: '{backend}'
+    OTEL_METRIC_EXPORT_INTERVAL: '{interval}'
+  description: {{non_identifying_attributes: {{canary: '{is_canary}'}}}}
+storage: {{directory: ./supervisor-store}}
+telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
+",
+        wrapper = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/data_gate/otelcol-reporting.sh"),
+        apply_timeout = layout.apply_timeout,
+        collectors = layout.collector.build("collector").display(),
+        interval = layout.interval.as_millis(),
+    )
+}
