@@ -5,8 +5,10 @@ use std::time::Duration;
 use ampora_rest::data_gate::DataVerdict;
 use ampora_rest::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
 use ampora_rest::rollouts::{Gate, RolloutState};
+use ampora_test_kit::{eventually, sum_of_samples};
 
 use super::site::{GROUP, Layout, Route, Site};
+use super::traffic::Pattern;
 use crate::interop::clients::CollectorVersion;
 
 /// A configuration for the small collector, which has no exporter that uses the network.
@@ -32,6 +34,13 @@ fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() 
     let site = Site::start(LAYOUT, &[]);
     let (node, hash) = (site.node(), site.deploy(WORKING));
     site.until_flowing();
+    site.traffic.set_pattern(Pattern::Nothing);
+    eventually("Ampora has counted every item", || {
+        let (metrics, items) = (node.metrics(), f64::from(site.traffic.accepted()));
+        let counted = ["\"accepted\"", "\"sent\""].map(|it| sum_of_samples(&metrics, "ampora_flow_items_total", &[it]));
+        counted.iter().all(|it| (it - items).abs() < 0.5).then_some(()).ok_or(format!("{counted:?} of {items}"))
+    });
+    site.traffic.set_pattern(Pattern::Steady);
     site.until_running(&hash);
 
     site.deploy(&WORKING.replacen("[debug]", "[nop]", 1));

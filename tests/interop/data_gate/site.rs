@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ampora_rest::agents::{Agent, AgentState};
-use ampora_rest::flow::{FlowState, SHOW_AGENT_FLOW, Signal, Telemetry};
+use ampora_rest::flow::{FlowState, SHOW_AGENT_FLOW, Telemetry};
 use ampora_rest::groups::PutGroup;
 use ampora_test_kit::requests::{assigning_at_once, put_group};
 use ampora_test_kit::{Cluster, Node, Process, TIMEOUT, free_port, is_healthy, proxy, runs};
 
-use super::traffic::{RATE, Traffic};
+use super::traffic::Traffic;
 use crate::AMPORA;
 use crate::interop::clients::{CollectorVersion, Supervisor};
 use crate::interop::testbed::TestDir;
@@ -104,16 +104,11 @@ impl Site {
         });
     }
 
-    /// Waits until each collector's metrics show that it accepts and sends the spans of steady traffic.
+    /// Waits until each collector's metrics show that data flows.
     pub(super) fn until_flowing(&self) {
         for agent in self.node().agents() {
             let show = SHOW_AGENT_FLOW.at([&agent.instance_uid.to_string()]);
-            self.node().call_until(&show, "the figures are true", |flow| {
-                let is_true = |rate: f64| (rate / RATE - 1.0).abs() < 0.2;
-                flow.state == FlowState::Flowing.into()
-                    && flow.signals.is_some_and(|it| is_true(it.traces.accepted) && is_true(it.logs.accepted))
-                    && flow.exporters.iter().any(|it| it.signal == Signal::Traces && is_true(it.sent))
-            });
+            self.node().call_until(&show, "data flows", |flow| flow.state == FlowState::Flowing.into());
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -19,10 +19,7 @@ use tokio::time::MissedTickBehavior;
 const TICK: Duration = Duration::from_millis(500);
 
 /// The items of each signal in a request.
-const ITEMS: usize = 50;
-
-/// The items of each signal that a collector gets in a second of steady traffic.
-pub(super) const RATE: f64 = 100.0;
+const ITEMS: u32 = 50;
 
 /// When the applications send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +37,7 @@ pub(super) struct Traffic {
     /// The address of the backend. It answers 401 unless the header `x-tenant` begins with `known`.
     pub(super) backend: SocketAddr,
     is_backend_down: Arc<AtomicBool>,
+    accepted: Arc<AtomicU32>,
     pattern: watch::Sender<Pattern>,
     runtime: Runtime,
 }
@@ -59,12 +57,19 @@ impl Traffic {
             std::future::ready((status, [(CONTENT_TYPE, "application/x-protobuf")]))
         };
         runtime.spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
-        Self { backend, is_backend_down, pattern: watch::Sender::new(Pattern::Steady), runtime }
+        Self {
+            backend,
+            is_backend_down,
+            accepted: Arc::default(),
+            pattern: watch::Sender::new(Pattern::Steady),
+            runtime,
+        }
     }
 
     /// Adds an application that sends to the collector at this port. It gives up a request that fails.
     pub(super) fn send_to(&self, port: u16, is_canary: bool) {
         let (pattern, client) = (self.pattern.subscribe(), ampora_test_kit::http_client());
+        let accepted = Arc::clone(&self.accepted);
         self.runtime.spawn(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -78,10 +83,17 @@ impl Traffic {
                 };
                 for (signal, body) in sends.then(requests).into_iter().flatten() {
                     let request = client.post(format!("http://127.0.0.1:{port}/v1/{signal}"));
-                    drop(request.timeout(Duration::from_secs(2)).json(&body).send().await);
+                    if request.json(&body).send().await.is_ok_and(|response| response.status().is_success()) {
+                        accepted.fetch_add(ITEMS, Ordering::Relaxed);
+                    }
                 }
             }
         });
+    }
+
+    /// Returns the number of spans and log records that the collectors have accepted.
+    pub(super) fn accepted(&self) -> u32 {
+        self.accepted.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_pattern(&self, pattern: Pattern) {
@@ -99,7 +111,7 @@ fn requests() -> [(&'static str, Value); 2] {
         json!({"traceId": trace, "spanId": span, "name": "checkout"})
     };
     let spans: Vec<_> = (0..ITEMS).map(span).collect();
-    let records = vec![json!({"body": {"stringValue": "paid"}}); ITEMS];
+    let records = vec![json!({"body": {"stringValue": "paid"}}); ITEMS as usize];
     [
         ("traces", json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})),
         ("logs", json!({"resourceLogs": [{"scopeLogs": [{"logRecords": records}]}]})),

@@ -28,8 +28,7 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
 }
 
 fn side_text(side: &DataSide) -> String {
-    let text =
-        format!("{}, {} reporting, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
+    let text = format!("{}, {} reporting, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
     match side.examples.first() {
         Some(uid) => format!("{text}, such as {uid}"),
         None => text,

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ampora_test_kit::requests::select_agents;
+use ampora_rest::agents::AgentListQuery;
+use ampora_test_kit::requests::list_rows;
 use ampora_test_kit::{Signal, eventually, sum_of_samples};
 
 use super::{GOOD, SHORT};
@@ -148,7 +149,8 @@ fn check(route: Route) {
         let hash = site.deploy(&GOOD.replace("oslo", &format!("{trouble:?}")));
         let id =
             site.node().until_group(GROUP, "the rollout has begun", |group| group.rollout.is_some()).rollout.unwrap();
-        let offered = select_agents(&format!("offered_in={id}"));
+        let query = AgentListQuery { filter: Some(format!("offered_in={id}")), ..AgentListQuery::default() };
+        let offered = list_rows().query(&query);
         site.node().call_until(&offered, "all are offered the version", |list| list.items.len() == collectors.len());
 
         restart_during(&mut site, trouble);

@@ -11,7 +11,7 @@ use ampora_rest::flow::Signal;
 use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
 use ampora_rest::rollouts::{Gate, ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
 use ampora_test_kit::requests::{stage, version};
-use ampora_test_kit::{Stopwatch, TIMEOUT, label, within};
+use ampora_test_kit::{Stopwatch, TIMEOUT, eventually, label, within};
 
 use super::{GOOD, SHORT};
 use crate::interop::clients::Supervisor;
@@ -232,8 +232,9 @@ fn no_version_is_blamed_for_a_new_leader_or_a_killed_node() {
     let mut trials = Trials::start(Layout { route: Route::Haproxy, interval: Duration::from_secs(10), ..SHORT });
 
     let id = trials.soak("quito");
-    let successor = trials.site.cluster.other_node(trials.site.node().leader());
-    trials.site.node().run(&["cluster", "transfer-leader", &successor.to_string()]);
+    let node = trials.site.node();
+    let successor = trials.site.cluster.other_node(node.leader()).to_string();
+    eventually("a new leader", || node.try_run(&["cluster", "transfer-leader", &successor]).code == Some(0));
     trials.assert_passes(&id, "the leader has changed", &[DataVerdict::Ok]);
 
     let id = trials.soak("tunis");
