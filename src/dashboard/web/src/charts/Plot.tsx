@@ -49,7 +49,7 @@ function drawMarkers(plot: uPlot, { markers, times }: PlotProps) {
     if (time < startOf(times)) continue
     const x = Math.round(plot.valToPos(time, 'x', true))
     const width = ctx.measureText(label).width + 5 * pixel
-    const [left, right] = x < width ? [x + 5 * pixel, x + width] : [x - width, x]
+    const [left, right] = x - width < bbox.left ? [x + 5 * pixel, x + width] : [x - width, x]
     const top = right < free ? 2 * pixel : bbox.top
     ctx.fillStyle = token('text-3')
     ctx.fillRect(x, top, pixel, bbox.top + bbox.height - top)

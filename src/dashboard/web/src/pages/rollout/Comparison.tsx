@@ -1,7 +1,7 @@
 import { useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
-import type { FlowPoint, FlowSeries, Rollout, RolloutData, Signal } from '~/api/types'
+import type { DataSide, FlowPoint, FlowSeries, Rollout, RolloutData, Signal } from '~/api/types'
 import { Chart, LineKey, type Line } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
 import { bytes, ratio, share, sum } from '~/domain/figures'
@@ -41,25 +41,29 @@ function receivedBefore({ points, step_seconds }: FlowSeries, signal: Signal, ti
   )
 }
 
+/** Replaces the figures of a side by those of the last minute. */
+function updated(side: DataSide, { points }: FlowSeries): DataSide {
+  const last = points.at(-1)
+  return last ? { ...side, signals: last.signals, memory_bytes: last.memory_bytes } : side
+}
+
 /** The evidence of the data gate: the agents on the new version beside those on the old one. */
-export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutData }) {
+export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: RolloutData }) {
   const [chosen, setSignal] = useState<Signal>()
-  const signal = chosen ?? worstSignal((one) => signalTone(data, one))
+  const signal = chosen ?? worstSignal((one) => signalTone(taken, one))
   const opened = rollout.stages[0]?.opened_at ?? rollout.started_at
   const start = Date.parse(opened)
+  const [ofNew, ofOld] = [useSide(rollout, '=', start), useSide(rollout, '!=', start)]
+  // The gate keeps the figures with which it has paused the rollout, but the loss goes on.
+  const isLive = rollout.state === 'paused' && rollout.gate === 'data' && ofNew.points.length > 0
+  const data = isLive ? { ...taken, new: updated(taken.new, ofNew), old: updated(taken.old, ofOld) } : taken
   const sides = [
-    { label: 'new', look: 'main', version: rollout.to, evidence: data.new, series: useSide(rollout, '=', start) },
-    {
-      label: 'old',
-      look: 'reference',
-      version: rollout.from,
-      evidence: data.old,
-      series: useSide(rollout, '!=', start),
-    },
+    { label: 'new', look: 'main', version: rollout.to, evidence: data.new, series: ofNew },
+    { label: 'old', look: 'reference', version: rollout.from, evidence: data.old, series: ofOld },
   ] as const
   // An agent leaves the new side with its next rollout. The old side alone compares nothing.
-  const times = sides[0].series.points.length ? timesOf(...sides.map(({ series }) => series)) : []
-  const [, back] = sides[0].series.markers.filter((marker) => marker.rollout === rollout.id)
+  const times = ofNew.points.length ? timesOf(ofNew, ofOld) : []
+  const [, back] = ofNew.markers.filter((marker) => marker.rollout === rollout.id)
   const markers = [{ at: opened, label: 'rollout began' }, ...(back ? [{ at: back.at, label: 'rolled back' }] : [])]
   const frame = { times, height: 140, markers }
   const lineOf = (
@@ -87,11 +91,12 @@ export function Comparison({ rollout, data }: { rollout: Rollout; data: RolloutD
           </span>
         ))}
         <span className="quiet">
-          The gate took its figures <Time at={data.at} />.
+          {isLive ? 'These are the current figures. The gate decided' : 'The gate took these figures'}{' '}
+          <Time at={data.at} />.
         </span>
       </p>
       <div className={classes.charts}>
-        {measuresOf(data, signal).map((measure) => {
+        {measuresOf(taken, signal).map((measure) => {
           const { label, tone } = judge(measure, data, signal)
           const lines = sides.map((side): Line => {
             const before = receivedBefore(side.series, signal, start)
