@@ -39,6 +39,15 @@ it('the overview needs less than 250 kB of scripts', async () => {
   expect(bytes).toBeLessThan(250_000)
 })
 
+it('the pages of the data fit a phone', async () => {
+  const page = await newTab(node)
+  await page.setViewportSize({ width: 390, height: 800 })
+  for (const name of ['overview', 'flow', 'agent-losing', 'rollout-data']) {
+    await show(page, node, VIEWS[name]!)
+    expect(await page.evaluate(() => document.documentElement.scrollWidth), name).toBe(390)
+  }
+})
+
 it('a stopped rollout leads to its path in the flow, which the keyboard follows to a destination', async () => {
   await show(tab, node, VIEWS['rollout-data']!)
   await tab.getByRole('link', { name: 'Show in Flow' }).click()

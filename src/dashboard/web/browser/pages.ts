@@ -2,7 +2,6 @@
 import type { Page } from 'playwright-core'
 import { button, open, sees, settle } from './chromium'
 import { inspect, UNKNOWN_UID } from './inspect'
-import type { Rollout } from '../src/api/types'
 import { until, type AmporaNode } from './node'
 
 interface View {
@@ -18,11 +17,11 @@ const agent =
     `/agents/${(await node.get(`/agents?limit=1&${new URLSearchParams({ filter })}`)).items[0].instance_uid}${query}`
 const rollout = (group: string) => async (node: AmporaNode) =>
   `/rollouts/${(await node.get(`/rollouts?group=${group}`)).items[0].id}`
-/** The rollout that the data gate has stopped. */
-const losingRollout = async (node: AmporaNode) => {
-  const find = async () => (await node.get('/rollouts')).items.find(({ data }: Rollout) => data?.verdict === 'losing')
-  return `/rollouts/${(await until('the data gate', find)).id}`
-}
+/** The rollout that the data gate has paused. */
+const losingRollout = async (node: AmporaNode) =>
+  `/rollouts/${(await until('the data gate', async () => (await node.get('/rollouts?group=payments&state=paused')).items[0])).id}`
+const afterLoss = (path: (node: AmporaNode) => string | Promise<string>) => (node: AmporaNode) =>
+  losingRollout(node).then(() => path(node))
 const clicks = (name: string | RegExp) => (page: Page) => button(page, name).click()
 const CRASHING = 'env=staging, region=us-east'
 
@@ -59,9 +58,9 @@ export const VIEWS: Record<string, View> = {
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
   'rollout-failed': { path: rollout('prod-gateways'), text: 'the configuration contains' },
-  'rollout-data': { path: losingRollout, text: 'New against old' },
-  // A verdict shows that the agents have reported.
-  flow: { path: (node) => losingRollout(node).then(() => '/flow'), text: 'Filtered on purpose' },
+  'rollout-data': { path: losingRollout, text: 'Paused by the data gate' },
+  'agent-losing': { path: afterLoss(agent('flow=losing')), text: 'after the change to payments@2' },
+  flow: { path: afterLoss(() => '/flow'), text: 'between payments and audit.eu.invalid:443' },
   activity: { path: '/activity', text: 'was quarantined' },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },
