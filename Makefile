@@ -89,7 +89,7 @@ test-dashboard: web-tools
 # Takes the screenshots for README.md from `ampora demo`.
 screenshots: web-tools
 	cargo build --locked
-	$(NPM) run screenshots -- $(CURDIR)/docs/images overview agent-dark
+	$(NPM) run screenshots -- $(CURDIR)/docs/images rollout-data flow-dark
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh

@@ -106,8 +106,8 @@ export class AmporaNode {
   }
 
   /** Runs `ampora demo` until its failing version is quarantined. */
-  static async demo() {
-    const program = new Program(['demo'])
+  static async demo(...options: string[]) {
+    const program = new Program(['demo', ...options])
     await program.prints(/http:\S+#/)
     const node = new AmporaNode(program, await program.prints(/(?<=--data-dir )\S+(?=\n)/))
     await until('the rollback', async () => (await node.get('/rollouts?state=rolled_back')).items.length)
