@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use ampora_rest::agents::AgentListQuery;
-use ampora_test_kit::requests::list_rows;
+use ampora_test_kit::requests::{list_rows, put_empty_group};
 use ampora_test_kit::{Signal, eventually, sum_of_samples};
 
 use super::{GOOD, SHORT};
@@ -103,7 +103,8 @@ fn restart_during(site: &mut Site, trouble: Trouble) {
         }
         Trouble::LostQuorum => {
             [2, 3].into_iter().for_each(|slot| cluster.kill(slot));
-            eventually("the node is no longer ready", || cluster[1].readiness().0 != 200);
+            let write = put_empty_group("unwritten");
+            assert!(cluster[1].try_call(&write).is_err(), "the node has a quorum");
             restart();
             cluster.start_together(&[2, 3]);
         }
