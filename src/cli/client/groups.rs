@@ -243,7 +243,10 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         || plan.is_some()
         || args.telemetry.is_some()
         || addresses.is_some();
-    if !has_setting && args.variables.is_empty() {
+    // These options alone change the group's open rollout.
+    let steers =
+        args.drop.expected_drop().is_some() || args.overrides.now.is_some() || args.overrides.replaces().is_some();
+    if !has_setting && !steers && args.variables.is_empty() {
         return Err(ClientError::Usage(
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, \
              --unset-var, --pace, --stages, --plan, --no-plan, --telemetry, --address and --no-address"

@@ -71,8 +71,13 @@ pub(super) fn config_status_text(config: &AgentConfig) -> String {
         OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged) => status,
         // The quarantined version is not withheld, because the agent has it.
         OrOther::Known(ConfigCondition::Quarantined) => format!("{status} (stranded on a quarantined version)"),
-        why if cell(why) == status => status,
-        why @ (OrOther::Known(_) | OrOther::Other(_)) => format!("{status} ({})", spaced(why)),
+        why @ (OrOther::Known(_) | OrOther::Other(_)) => {
+            if cell(why) == status {
+                status
+            } else {
+                format!("{status} ({})", spaced(why))
+            }
+        }
     }
 }
 

@@ -45,6 +45,8 @@ fn body_contains_only_the_given_options() {
         parse(&["--telemetry", "on", "--address", "a", "--address", "b:4317", "--expect-drop", "logs=90,traces=100"]),
         Ok(json!({"telemetry": "on", "addresses": ["a", "b:4317"], "expected_drop": {"traces": 100, "logs": 90}}))
     );
+    assert_eq!(parse(&["--expect-drop", "logs=90"]), Ok(json!({"expected_drop": {"logs": 90}})));
+    assert_eq!(parse(&["--now", "outage"]), Ok(json!({})));
     assert_eq!(parse(&["--no-address"]), Ok(json!({"addresses": []})));
     let stages = json!([{"percent": 10, "soak_seconds": 60}, {"percent": 100, "soak_seconds": 60}]);
     assert_eq!(parse(&["--stages", "10,100", "--soak", "1m"]), Ok(json!({"plan": {"stages": stages}})));
@@ -90,10 +92,8 @@ fn invalid_options_are_rejected() {
         (&[][..], "nothing to change"),
         (&["--dry-run"], "nothing to change"),
         (&["--max-affected", "1"], "nothing to change"),
-        (&["--now", "outage"], "nothing to change"),
         (&["--priority", "1", "--now", ""], "a value is required for '--now"),
         (&["--stages", "100", "--no-plan"], "cannot be used with '--no-plan'"),
-        (&["--expect-drop", "logs=90"], "nothing to change"),
         (&["--config", "edge", "--expect-drop", "logs=101"], "0 to 100 percent"),
         (&["--config", "edge", "--expect-drop", "spans=5"], "traces, metrics or logs"),
         (&["--soak", "1m"], "--stages"),
