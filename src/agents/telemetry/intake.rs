@@ -78,6 +78,7 @@ fn take_lines(server: &Arc<AgentServer>, uid: InstanceUid, mut lines: Vec<ampora
     }
     for line in &mut lines {
         line.text = redact::text(&line.text).into_owned();
+        line.shorten();
     }
     match owner(&view.fleet, uid) {
         None => count_exports(ExportOutcome::NoOwner, 1),

@@ -12,7 +12,7 @@ use super::{
 
 /// The most lines that one request yields. This is the size of a collector's batch.
 pub const MAX_LINES: usize = 512;
-/// The longest text of a line, in bytes. A longer text is cut and ends with an ellipsis.
+/// The longest text of a line, in bytes, after [`LogLine::shorten`].
 pub const MAX_LINE_BYTES: usize = 2048;
 /// The attributes that hold the reason for a failure.
 const REASONS: [&[u8]; 2] = [b"exception.message", b"error"];
@@ -55,8 +55,19 @@ pub struct LogLine {
     /// The severity.
     pub level: Level,
     /// The component, the message, and the reason for a failure. Its only control characters are tabs and line feeds.
-    /// It is not redacted.
+    /// It is neither redacted nor shortened.
     pub text: String,
+}
+
+impl LogLine {
+    /// Cuts a long text, and ends it with an ellipsis. Redact the text first, because half a secret is not recognized.
+    pub fn shorten(&mut self) {
+        if self.text.len() > MAX_LINE_BYTES {
+            self.text.truncate(self.text.floor_char_boundary(MAX_LINE_BYTES - '…'.len_utf8()));
+            self.text.push('…');
+        }
+        self.text.shrink_to_fit();
+    }
 }
 
 /// Decodes an `ExportLogsServiceRequest` into its first [`MAX_LINES`] lines, in the order of their times.
@@ -100,11 +111,6 @@ fn line(record: LogRecord, scope: &Bytes) -> Result<LogLine, DecodeError> {
         }
     }
     text.retain(|c| !c.is_control() || c == '\n' || c == '\t');
-    if text.len() > MAX_LINE_BYTES {
-        text.truncate(text.floor_char_boundary(MAX_LINE_BYTES - '…'.len_utf8()));
-        text.push('…');
-    }
-    text.shrink_to_fit();
     let level = match record.severity_number {
         1..=8 => Level::Debug,
         13..=16 => Level::Warn,

@@ -16,9 +16,12 @@ use crate::{
     signal::Signal,
 };
 
-/// Decodes an `ExportMetricsServiceRequest`. Returns `None` if it has no metric that Ampora knows.
+/// Decodes an `ExportMetricsServiceRequest`.
 ///
-/// Unknown metrics, sums that are not cumulative, and values that are negative, absurd or not a number are ignored.
+/// Returns `None` if it has no metric that Ampora knows, or if a component's value is negative, absurd or not a number.
+/// The next export makes up for it, whereas a missing counter would look like a reset.
+///
+/// Unknown metrics, sums that are not cumulative, and invalid figures of the process are ignored.
 /// Beyond [`MAX_COMPONENTS`], processors give way to receivers and exporters, and further components are ignored.
 ///
 /// # Errors
@@ -89,6 +92,7 @@ struct Builder {
     /// The earliest start of any series. Series of one process start a few milliseconds apart.
     start: Option<WallTime>,
     components: Vec<Partial>,
+    has_invalid_count: bool,
 }
 
 struct Partial {
@@ -101,6 +105,7 @@ impl Builder {
     fn add(&mut self, meaning: Meaning, point: NumberDataPoint) -> Result<(), DecodeError> {
         let value = point.as_int.map(|value| value as f64).or(point.as_double);
         let Some(value) = value.filter(|value| (0.0..MAX_COUNT as f64).contains(value)) else {
+            self.has_invalid_count |= matches!(meaning, Meaning::Component(..));
             return Ok(());
         };
         let [start, at] =
@@ -146,7 +151,11 @@ impl Builder {
             }
             reading
         });
-        Some(Sample { start: self.start?, readings: readings.collect(), ..self.sample })
+        Some(Sample {
+            start: self.start.filter(|_| !self.has_invalid_count)?,
+            readings: readings.collect(),
+            ..self.sample
+        })
     }
 }
 

@@ -96,11 +96,14 @@ fn the_series_of_a_component_add_up_and_refused_items_are_not_filtered() {
 }
 
 #[test]
-fn bad_values_bad_names_and_unknown_metrics_are_ignored() {
+fn a_bad_count_voids_the_export_and_bad_names_and_unknown_metrics_are_ignored() {
     let sent = |value, id: &str| sum("exporter_sent_spans", value, &[("exporter", id)]);
-    let values = [f64::NAN, f64::INFINITY, -1.0, 1e300].map(|value| sent(value, "out"));
+    for value in [f64::NAN, f64::INFINITY, -1.0, 1e300] {
+        assert_eq!(decode_metrics(request(vec![sent(1.0, "other"), sent(value, "out")])), Ok(None));
+        assert_eq!(readings(vec![sent(1.0, "out"), sum("process_memory_rss", value, &[])]).len(), 1);
+    }
     let names = ["", "two\nlines", &"x".repeat(MAX_NAME_BYTES + 1)].map(|id| sent(1.0, id));
-    assert_eq!(readings([&values[..], &names].concat()), []);
+    assert_eq!(readings(names.into()), []);
     assert_eq!(decode_metrics(request(vec![sum("other_spans", 1.0, &[])])), Ok(None));
     let odd_host = sum("exporter_sent_spans", 1.0, &[("exporter", "out"), ("server.address", "me:secret@host")]);
     assert_eq!(readings(vec![odd_host])[0].destination, None);
@@ -138,7 +141,9 @@ fn log_lines_have_their_reason_and_are_bounded() {
     let attributes = vec![attribute("code.line", text("7")), attribute("exception.message", text("401 Unauthorized"))];
     let mut records = vec![record(17, "Exporting\u{1b} failed", attributes), record(13, &"é".repeat(5000), vec![])];
     records.resize(MAX_LINES + 1, record(9, "Ready", vec![]));
-    let lines = decode_logs(request(records)).unwrap();
+    let mut lines = decode_logs(request(records)).unwrap();
+    assert_eq!(lines[1].text.len(), 10_000, "a cut would hide a secret from redaction");
+    lines.iter_mut().for_each(LogLine::shorten);
     assert_eq!((lines[0].at.as_ms(), &*lines[0].text), (5, "Exporting failed: 401 Unauthorized"));
     assert!(lines[1].text.len() <= MAX_LINE_BYTES && lines[1].text.ends_with("é…"));
     assert_eq!([0, 1, 2].map(|n| lines[n].level), [Level::Error, Level::Warn, Level::Info]);
