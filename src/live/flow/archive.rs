@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use ampora_flow::{PerSignal, Point, Rates, Series, Signal, Sum};
+use ampora_flow::{MAX_DESTINATIONS, PerSignal, Point, Rates, Series, Signal, Sum};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Tiers, Traffic};
 
-/// The maximum number of series. A full one takes about 40 kB.
-const SERIES_MAX: usize = 2048;
+/// The maximum number of series of each [kind](Subject::kind). A full one takes about 40 kB. Agents name destinations,
+/// so these must not take the room of groups.
+const SERIES_MAX: [usize; 4] = [1, 1024, MAX_DESTINATIONS + 1, 1024];
 
-/// A full archive gives up a series that has had no rates for this time, to make room for a new one.
+/// A series that has had no rates for this time makes room for a new one of its kind.
 const UNUSED_MS: u64 = 10 * 60_000;
 
 /// The thing whose rates a series has.
@@ -29,9 +30,24 @@ pub enum Subject {
     Edge(Arc<str>, Arc<str>),
 }
 
+impl Subject {
+    const fn kind(&self) -> usize {
+        match self {
+            Self::Fleet => 0,
+            Self::Group(_) => 1,
+            Self::Destination(_) => 2,
+            Self::Edge(..) => 3,
+        }
+    }
+}
+
 /// The series of the fleet, its groups, its destinations and the edges between them.
 #[derive(Debug, Default)]
-pub struct Archive(BTreeMap<Subject, Series>);
+pub struct Archive {
+    series: BTreeMap<Subject, Series>,
+    /// The number of series of each kind.
+    counts: [usize; 4],
+}
 
 impl Archive {
     /// Sets the rates of the minute that contains `now`. If no agent reports, the minute stays a gap.
@@ -44,20 +60,36 @@ impl Archive {
         let destinations = traffic.destinations().into_iter();
         let destinations = destinations.map(|(name, sums)| (Subject::Destination(name), sums.rates()));
         let edges = traffic.edges.clone().into_iter().map(|((from, to), sums)| (Subject::Edge(from, to), sums.rates()));
-        let mut lacks_room = false;
+        let mut lacks_room = [false; 4];
         for (subject, rates) in fleet.into_iter().chain(groups).chain(destinations).chain(edges) {
+            let kind = subject.kind();
             match self.series_mut(subject) {
                 Some(series) => series.record(now, &rates),
-                None => lacks_room = true,
+                None => lacks_room[kind] |= self.counts[kind] == SERIES_MAX[kind],
             }
         }
-        let oldest = self.0.iter().map(|(subject, series)| (series.latest(), subject)).min();
-        let age_max_ms = if lacks_room { UNUSED_MS } else { Series::SPAN_MS };
-        if let Some((latest, subject)) = oldest.map(|(latest, subject)| (latest, subject.clone()))
-            && latest.is_none_or(|latest| now.ms_since(latest) > age_max_ms)
-        {
-            self.0.remove(&subject);
+        for (kind, lacks_room) in lacks_room.into_iter().enumerate() {
+            self.drop_oldest(kind, if lacks_room { UNUSED_MS } else { Series::SPAN_MS }, now);
         }
+    }
+
+    /// Drops the series of a kind that has been unused for longest, if that is longer than `age_max_ms`. The edges to a
+    /// destination go with it.
+    fn drop_oldest(&mut self, kind: usize, age_max_ms: u64, now: WallTime) {
+        let of_kind = self.series.iter().filter(|(subject, _)| subject.kind() == kind);
+        let oldest = of_kind.map(|(subject, series)| (series.latest(), subject)).min();
+        let Some((_, oldest)) = oldest.filter(|(latest, _)| latest.is_none_or(|it| now.ms_since(it) > age_max_ms))
+        else {
+            return;
+        };
+        let oldest = oldest.clone();
+        self.series.retain(|subject, _| {
+            let leads_to_it =
+                matches!((subject, &oldest), (Subject::Edge(_, to), Subject::Destination(it)) if to == it);
+            let goes = *subject == oldest || leads_to_it;
+            self.counts[subject.kind()] -= usize::from(goes);
+            !goes
+        });
     }
 
     /// Takes over the minutes of another copy of a series that this one lacks.
@@ -68,18 +100,27 @@ impl Archive {
     }
 
     fn series_mut(&mut self, subject: Subject) -> Option<&mut Series> {
-        (self.0.len() < SERIES_MAX || self.0.contains_key(&subject)).then(|| self.0.entry(subject).or_default())
+        if !self.series.contains_key(&subject) {
+            let leads_nowhere = matches!(&subject, Subject::Edge(_, to)
+                if !self.series.contains_key(&Subject::Destination(Arc::clone(to))));
+            let kind = subject.kind();
+            if leads_nowhere || self.counts[kind] == SERIES_MAX[kind] {
+                return None;
+            }
+            self.counts[kind] += 1;
+        }
+        Some(self.series.entry(subject).or_default())
     }
 
     /// Returns copies of the first `limit` series after `after`.
     pub fn page(&self, after: Option<&Subject>, limit: usize) -> Vec<(Subject, Series)> {
-        let range = self.0.range::<Subject, _>((after.map_or(Unbounded, Excluded), Unbounded));
+        let range = self.series.range::<Subject, _>((after.map_or(Unbounded, Excluded), Unbounded));
         range.take(limit).map(|(subject, series)| (subject.clone(), series.clone())).collect()
     }
 
     /// Returns the points of a series; see [`Series::points`].
     pub fn points(&self, subject: &Subject, since: WallTime, now: WallTime) -> Vec<Point> {
-        self.0.get(subject).map(|series| series.points(since, now)).unwrap_or_default()
+        self.series.get(subject).map(|series| series.points(since, now)).unwrap_or_default()
     }
 
     /// Replaces the rates in `traffic` with their means since `since`, and adds the groups and edges that had rates only
@@ -87,7 +128,7 @@ impl Archive {
     pub fn average(&self, traffic: &mut Traffic, only: Option<&Arc<str>>, since: WallTime, now: WallTime) {
         let whole = only.map_or(Subject::Fleet, |group| Subject::Group(Arc::clone(group)));
         let periods = self.points(&whole, since, now).len();
-        for (subject, series) in &self.0 {
+        for (subject, series) in &self.series {
             let (Subject::Group(group) | Subject::Edge(group, _)) = subject else { continue };
             let points = if only.is_none_or(|only| only == group) { series.points(since, now) } else { Vec::new() };
             if points.is_empty() {
@@ -136,11 +177,26 @@ mod tests {
     #[test]
     fn a_full_archive_makes_room_only_by_giving_up_unused_series() {
         let (mut archive, new) = (Archive::default(), Subject::Group("new".into()));
-        archive.record(minute(0), &traffic((0..SERIES_MAX).map(|number| number.to_string())), &Tiers::default());
+        archive.record(minute(0), &traffic((0..SERIES_MAX[1]).map(|number| number.to_string())), &Tiers::default());
         for (number, points) in [(1, 0), (2, 0), (20, 0), (21, 1)] {
             archive.record(minute(number), &traffic(["new".to_owned()]), &Tiers::default());
             assert_eq!(archive.points(&new, minute(0), minute(30)).len(), points, "minute {number}");
         }
-        assert_eq!(archive.0.len(), SERIES_MAX);
+        assert_eq!(archive.series.len(), 1 + SERIES_MAX[1]);
+    }
+
+    #[test]
+    fn an_agent_that_keeps_naming_new_destinations_takes_no_room_from_groups() {
+        let mut archive = Archive::default();
+        for number in 0..200 {
+            let mut traffic = traffic([format!("group-{number}")]);
+            let edges = (0..16).map(|it| ("liar".into(), format!("host-{number}-{it}").into()));
+            traffic.edges = edges.map(|edge| (edge, PerSignal::default())).collect();
+            archive.record(minute(number), &traffic, &Tiers::default());
+        }
+        let mut means = Traffic::default();
+        archive.average(&mut means, None, minute(0), minute(200));
+        assert_eq!(means.groups.len(), 200);
+        assert!((MAX_DESTINATIONS..=MAX_DESTINATIONS + 1).contains(&means.destinations().len()));
     }
 }
