@@ -459,7 +459,7 @@ pub enum RegionRejection {
     /// The calling cluster does not control the rollout.
     #[error("rollout {0} was not started by the calling cluster, or a local operator has stopped it")]
     ForeignRollout(RolloutId),
-    /// The calling cluster wants to cut a stage of the local standing plan short.
-    #[error("rollout {0} follows the standing plan of its group, so only a local operator can end a stage early")]
+    /// The calling cluster wants to cut a stage of the local standing plan short, or to overrule one of its gates.
+    #[error("rollout {0} follows its group's standing plan, so only a local operator can skip a stage or a gate")]
     StandingStage(RolloutId),
 }

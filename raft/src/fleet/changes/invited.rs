@@ -25,7 +25,7 @@ impl Fleet {
         for edit in edits {
             if let Edit::Steer { rollout, command } = edit {
                 touched.push(*rollout);
-                if matches!(command, RolloutCommand::Advance { .. }) && self.is_in_standing_stage(*rollout) {
+                if self.overrules_standing_plan(*rollout, command) {
                     return Err(RegionRejection::StandingStage(*rollout).into());
                 }
             } else if !starts_rollout(edit) {
@@ -38,12 +38,14 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` while a stage of a rollout runs or soaks in a group that has a standing plan.
-    fn is_in_standing_stage(&self, id: RolloutId) -> bool {
+    /// Returns `true` if a command ends a stage early, or overrules a gate, in a group that has a standing plan.
+    fn overrules_standing_plan(&self, id: RolloutId, command: &RolloutCommand) -> bool {
         self.rollout(id).is_some_and(|rollout| {
             let state = rollout.stages.last().map(|stage| stage.state);
+            let is_in_stage = matches!(state, Some(StageState::Running | StageState::Soaking { .. }));
             self.groups.get(&rollout.group).is_some_and(|group| group.plan.is_some())
-                && matches!(state, Some(StageState::Running | StageState::Soaking { .. }))
+                && (matches!(command, RolloutCommand::Advance { .. }) && is_in_stage
+                    || matches!(command, RolloutCommand::Resume) && rollout.gate.is_some())
         })
     }
 

@@ -88,6 +88,18 @@ fn an_invited_cluster_cannot_cut_a_stage_of_the_standing_plan_short() {
 }
 
 #[test]
+fn an_invited_cluster_cannot_overrule_a_gate_of_the_standing_plan() {
+    let mut log = invited(Grant::Rollouts);
+    log.change(Edit::PutGroup(PutGroup { plan: Some(Some(canary_plan(GateAction::Pause))), ..put(1) })).unwrap();
+    log.change(by_us(Edit::PutGroup(start(2, None)))).unwrap();
+    assert!(log.step(OPEN) && log.step(STOP));
+    let rollout = log.newest().id;
+    let resume = Edit::Steer { rollout, command: RolloutCommand::Resume };
+    assert_eq!(log.change(by_us(resume.clone())), Err(RegionRejection::StandingStage(rollout).into()));
+    log.change(resume).unwrap();
+}
+
+#[test]
 fn a_local_operator_takes_a_rollout_over_by_stopping_it() {
     let rollout = scheduled_by_us().newest().id;
     let steer = |command| Edit::Steer { rollout, command };
