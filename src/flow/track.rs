@@ -28,6 +28,8 @@ pub struct Track {
     process: Process,
     /// The agent's own start time of the process before the current one.
     previous_start: Option<WallTime>,
+    /// Whether the current process may become the agent's past.
+    is_proven: bool,
     earlier: Option<Earlier>,
     hour: Hour,
 }
@@ -63,9 +65,16 @@ impl Track {
             latest: None,
             process: Process::default(),
             previous_start: None,
+            is_proven: true,
             earlier: None,
             hour: Hour::default(),
         }
+    }
+
+    /// Says whether the current process runs a proven release. The data gate compares only with such a process, or a
+    /// second attempt with the same fault would look as good as the first. Call it before each sample and evidence.
+    pub fn set_proven(&mut self, is_proven: bool) {
+        self.is_proven = is_proven;
     }
 
     /// Takes a sample that arrived at `now`, and returns the items since the previous one.
@@ -129,11 +138,11 @@ impl Track {
         };
         self.previous_start = Some(latest.start);
         // A process that hardly ran says less about the agent than the one before it.
-        let past = match self.earlier.take() {
-            Some(earlier) if process.intervals() < 2 => Earlier { ended: latest.arrived, ..earlier },
-            _ => Earlier { began: latest.began, ended: latest.arrived, past: Past::of(&process) },
-        };
-        self.earlier = Some(past);
+        if self.is_proven && (self.earlier.is_none() || process.intervals() >= 2) {
+            self.earlier = Some(Earlier { began: latest.began, ended: latest.arrived, past: Past::of(&process) });
+        } else if let Some(earlier) = &mut self.earlier {
+            earlier.ended = latest.arrived;
+        }
     }
 
     /// Returns the instant from which the track is stale, unless another export arrives: three exports are missed.
@@ -193,7 +202,8 @@ impl Track {
             let earlier = self.earlier.as_ref().filter(|earlier| earlier.began < offered);
             earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
         } else {
-            was_reporting(latest.arrived).then(|| Past::of(&self.process))
+            let proven = self.earlier.as_ref().filter(|_| !self.is_proven);
+            was_reporting(latest.arrived).then(|| proven.map_or_else(|| Past::of(&self.process), |it| it.past.clone()))
         };
         Evidence {
             process: self.process.clone(),

@@ -10,7 +10,7 @@ use ampora_collector::own_metrics::Obstacle;
 use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
 use ampora_live::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::InstanceUid;
+use ampora_raft::ids::{InstanceUid, ReleaseId};
 use ampora_raft::records::AgentRecord;
 use ampora_rest::flow::SilenceCause;
 use ampora_time::WallTime;
@@ -59,8 +59,15 @@ struct Watched {
     losing_since: Option<WallTime>,
     /// The agent's group at its last export.
     group: Option<Arc<str>>,
-    /// The start of the collector's process, with the outlets of the configuration that it had at its first export.
-    process: Option<(WallTime, Arc<Outlets>)>,
+    process: Option<Process>,
+}
+
+/// A collector's process, with the release that the agent had at the first export of the process.
+#[derive(Debug)]
+struct Process {
+    start: WallTime,
+    release: Option<ReleaseId>,
+    outlets: Arc<Outlets>,
 }
 
 impl Tracks {
@@ -96,11 +103,20 @@ impl Watched {
         self.offered_at.unwrap_or(self.since)
     }
 
-    /// Records a sample, and returns the items since the previous one.
-    fn record(&mut self, mut sample: Sample, current: Arc<Outlets>, now: WallTime) -> Option<PerSignal<Counts>> {
+    /// Tells the track whether the process of the latest export runs a proven release.
+    fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
+        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.release)));
+    }
+
+    /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
+    /// that is new.
+    fn record(&mut self, mut sample: Sample, current: Process, now: WallTime) -> Option<PerSignal<Counts>> {
         // The last export of a process arrives when the agent already has its next configuration.
-        self.process.take_if(|(start, outlets)| *start != sample.start || **outlets == Outlets::default());
-        let (_, outlets) = self.process.get_or_insert((sample.start, current));
+        self.process.take_if(|process| process.start != current.start);
+        if let Some(process) = self.process.as_mut().filter(|process| *process.outlets == Outlets::default()) {
+            process.outlets = Arc::clone(&current.outlets);
+        }
+        let outlets = &self.process.get_or_insert(current).outlets;
         for reading in sample.readings.iter_mut().filter(|reading| reading.kind == Kind::Exporter) {
             let configured = || outlets.destination(&reading.id, reading.signal.name()).cloned();
             reading.destination = reading.destination.take().or_else(configured);
@@ -174,10 +190,12 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let outlets = outlets::load(server, &fleet, record.course.release).await;
+        let release = record.course.release;
+        let process = Process { start: sample.start, release, outlets: outlets::load(server, &fleet, release).await };
         let counts = server.telemetry.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
-            watched.record(sample, outlets, now)
+            watched.follow(&fleet, record);
+            watched.record(sample, process, now)
         });
         count_exports(ExportOutcome::Used, 1);
         let (counts, sums) = (counts.unwrap_or_default(), items.entry(group).or_default());
@@ -256,16 +274,20 @@ pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> E
     // The gate waits for the first export of an agent that may have reported before, and for no other.
     let unheard =
         |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), WallTime::ZERO, now);
-    let known = server.telemetry.tracks.read(uid, |watched| {
+    let fleet = server.consensus.view().fleet.clone();
+    let known = server.telemetry.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
         if watched.heard_at.is_none() {
             return unheard(watched.was_asked_before.then_some(watched.since));
+        }
+        if let Some(agent) = fleet.agent_record(uid) {
+            watched.follow(&fleet, agent);
         }
         // The collector may have restarted before the fleet recorded the offer, so the time of sending counts.
         let sent =
             watched.offered_at.filter(|sent| (recorded - OFFER_LAG_MS..recorded + CLOCK_SLACK_MS).contains(sent));
         watched.track.evidence(sent.unwrap_or(recorded), now)
     });
-    known.unwrap_or_else(|| unheard(is_asked(&server.consensus.view().fleet, uid).then_some(now)))
+    known.unwrap_or_else(|| unheard(is_asked(&fleet, uid).then_some(now)))
 }
 
 #[cfg(test)]

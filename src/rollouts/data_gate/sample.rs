@@ -110,12 +110,15 @@ impl DataSample {
         let new: Vec<_> = new.collect();
         let old: Vec<_> = self.old.values().map(take).collect();
         let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
-        let change = Change { expected_drop: rollout.expected_drop, touches, telemetry_off };
+        // A revert returns to the filters that the group had before, however much they drop.
+        let expected_drop = if rollout.is_revert { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
+        let change = Change { expected_drop, touches, telemetry_off };
         let mut judgment = verdict(&new, &old, &change);
         if new.is_empty() && !telemetry_off {
             let text = "No agent on the new version is asked for its own metrics, or only guests are.".to_owned();
             judgment = Judgment { verdict: Verdict::NoTelemetry, text, ..judgment };
         }
+        let judgment = self.in_context(judgment);
         let loses = |canary| verdict(slice::from_ref(canary), &old, &change).new.losing > 0;
         let losing = self.new.values().zip(&new).filter(|(_, canary)| judgment.new.losing > 0 && loses(canary));
         let examples = losing.map(|(agent, _)| agent.uid).take(FAILURE_EXAMPLES_MAX).collect();
@@ -125,6 +128,23 @@ impl DataSample {
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
         let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some();
         DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
+    }
+
+    /// Lessens the blame on files that the group has been running all along.
+    fn in_context(&self, judgment: Judgment) -> Judgment {
+        let to = &self.rollout.to;
+        let Some(from) = self.rollout.from.as_ref().filter(|from| from.hash == to.hash) else {
+            return judgment;
+        };
+        let is_blamed = matches!(judgment.verdict, Verdict::Suspect | Verdict::Losing) && judgment.loss.is_some();
+        if is_blamed && !from.telemetry && judgment.old.reporting == 0 {
+            let text = "The change only switches telemetry on. The agents seem to lose data, but they reported nothing \
+                        before, so the change is not blamed.";
+            let (verdict, text) = (Verdict::NoTelemetry, text.to_owned());
+            return Judgment { verdict, text, may_roll_back: false, loss: None, ..judgment };
+        }
+        // Agents that arrive from another group cannot quarantine the release on which the members depend.
+        Judgment { may_roll_back: judgment.may_roll_back && from.id != to.id, ..judgment }
     }
 }
 

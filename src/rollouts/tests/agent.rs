@@ -100,6 +100,8 @@ pub(super) struct Agent {
     pub(super) session: Option<Session>,
     /// Set if it reports its own metrics. Every release that it is offered then has telemetry.
     pub(super) collector: Option<Collector>,
+    /// Whether its last offer asked for its own metrics.
+    pub(super) has_telemetry: bool,
     /// Every offer that it has received, with the time.
     pub(super) offers: Vec<(u64, Files)>,
     /// Its condition as far as its reports have reached the log.
@@ -125,6 +127,7 @@ impl Agent {
             leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
             session: None,
             collector: None,
+            has_telemetry: false,
             offers: Vec::new(),
             known: Condition::default(),
         }
@@ -262,7 +265,10 @@ impl Agent {
         let mut described = AgentRecord { description: Arc::clone(&self.description), ..(**record).clone() };
         fleet.note_own_move(record, &mut described);
         let Desired { version, basis, has_failed, .. } = fleet.desired(&described);
-        let hash = version?.hash;
+        let (hash, telemetry) = version.map(|it| (it.hash, it.telemetry && self.collector.is_some()))?;
+        if std::mem::replace(&mut self.has_telemetry, telemetry) != telemetry {
+            return Some(Files::of(hash));
+        }
         let is_new_attempt =
             matches!(basis, Basis::Rollout(_)) && !has_failed && record.trial().is_some_and(|it| fleet.is_given_up(it));
         let is_in_flight = session.reports.iter().any(|(_, update, _)| update.sent_hash == Some(hash));
@@ -282,7 +288,7 @@ impl Agent {
         let condition = self.condition(now);
         let session = self.session.as_mut().unwrap();
         let offer = || Arc::new(TelemetryOffer { url: "http://node".into(), credential_tag: [0; 4], has_logs: false });
-        let sent_telemetry = self.collector.as_ref().map(|_| Some(offer()));
+        let sent_telemetry = self.collector.as_ref().map(|_| self.has_telemetry.then(offer));
         let update = AgentUpdate { sent_hash: Some(files.hash()), sent_telemetry, ..AgentUpdate::default() };
         let before = session.reported.filter(|_| self.kind != Kind::WithoutStatus);
         session.reports.push_back((now + self.lag, update, before.unwrap_or(condition)));

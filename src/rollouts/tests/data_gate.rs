@@ -1,7 +1,7 @@
 //! The data gate: when a verdict holds a rollout back, and when it stops one.
 
 use ampora_flow::Verdict;
-use ampora_raft::proposal::Change;
+use ampora_raft::proposal::{Change, PutGroup};
 use ampora_raft::records::{ExpectedDrop, Gates};
 
 use super::gates::{enroll, with_tokens};
@@ -200,6 +200,75 @@ fn a_declared_drop_passes_and_belongs_to_its_release() {
     assert_eq!(status(&world), SUCCEEDED);
     world.edit(put("prod").version(3));
     assert_eq!(world.rollout("prod").expected_drop, ExpectedDrop::default());
+}
+
+#[test]
+fn a_second_attempt_with_the_same_fault_is_stopped_too() {
+    for (leak, on_gate, expected) in [
+        (Leak::Filters, GateAction::RollBack, ROLLED_BACK),
+        (Leak::Filters, GateAction::Pause, PAUSED),
+        (Leak::IsDeaf, GateAction::Pause, PAUSED),
+    ] {
+        let plan = StagedPlan { on_gate, ..canaries_first(0) };
+        let mut world = rolling(Some(leak), plan.clone());
+        world.traffic.leaks.insert(4, leak);
+        until_stopped(&mut world);
+        world.run(if on_gate == GateAction::Pause { 900 } else { 10 });
+        world.edit(put("prod").version(4).standing_plan(plan));
+        until_stopped(&mut world);
+        world.run(10);
+        assert_eq!((status(&world), world.reached(4)), (expected, 2), "{leak:?}");
+    }
+}
+
+#[test]
+fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_bring_it_back() {
+    let mut world = reporting(2, 2);
+    world.traffic.leaks.extend([(2, Leak::Filters), (4, Leak::Filters)]);
+    let expected_drop = Some(ExpectedDrop { logs: 90, ..ExpectedDrop::default() });
+    let start = put("prod").version(2).standing_plan(canaries_first(0));
+    world.change(Change { expected_drop, ..Edit::from(start).into() }).unwrap();
+    world.run_until(300, "all agents have it", |world| world.running(2) == 4);
+    world.run(5);
+    for edit in [put("prod").version(4).into(), put("prod").version(6).into(), revert("prod", None)] {
+        world.edit(edit);
+        world.finish();
+        assert_eq!(status(&world), SUCCEEDED);
+        world.run(300);
+    }
+}
+
+#[test]
+fn switching_telemetry_off_does_not_release_the_files_that_the_gate_has_stopped() {
+    let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    until_stopped(&mut world);
+    let off = Edit::PutGroup(PutGroup { telemetry: Some(false), ..put("prod").0 });
+    assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::GateExceeded(world.rollout("prod").id)));
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.edit(off);
+}
+
+#[test]
+fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
+    let mut world = World::new();
+    world.has_collectors = true;
+    world.join(4, Kind::Supervisor, "env=prod");
+    world.settle(put("prod").selector("env=prod").version(1));
+    world.traffic.is_backend_down = true;
+    world.edit(put("prod").telemetry().start(plan([percent(50, 400), percent(100, 0)])));
+    world.finish();
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
+}
+
+#[test]
+fn agents_that_are_moved_into_a_group_cannot_quarantine_its_settled_release() {
+    let mut world = reporting(2, 2);
+    world.traffic.leaks.insert(2, Leak::Filters);
+    world.join(2, Kind::Supervisor, "env=test");
+    world.settle(put("test").selector("env=test").telemetry().version(2));
+    world.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(0)));
+    world.run(600);
+    assert_eq!((world.rollout("test").gate, world.fleet.quarantines("test").len()), (Some(Gate::Data), 0));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_flow::{Kind as Component, PerSignal, Reading, Sample, Signal, Track};
-use ampora_raft::ids::RolloutId;
+use ampora_raft::ids::{ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 
 use super::world::World;
@@ -40,16 +40,20 @@ pub(super) struct Collector {
     /// The number of offers that the agent had when this process started.
     offers: usize,
     started: WallTime,
+    /// The start of the process that exported last, and the agent's release at its first export.
+    release: Option<(WallTime, Option<ReleaseId>)>,
     /// The log records that it has accepted, filtered, sent and failed to send.
     counters: [u64; 4],
 }
 
 impl Collector {
     pub(super) fn new(now: WallTime) -> Self {
-        Self { track: Track::new(now), offers: 0, started: now, counters: [0; 4] }
+        Self { track: Track::new(now), offers: 0, started: now, release: None, counters: [0; 4] }
     }
 
-    fn export(&mut self, now: WallTime) {
+    fn export(&mut self, release: Option<ReleaseId>, now: WallTime) {
+        self.release.take_if(|(started, _)| *started != self.started);
+        self.release.get_or_insert((self.started, release));
         let [accepted, filtered, sent, failed] = self.counters;
         let reading = |kind, id, passed, dropped| Reading { passed, dropped, ..Reading::new(kind, Signal::Logs, id) };
         let readings = vec![
@@ -67,12 +71,14 @@ impl World {
         let (now, traffic) = (self.wall_time_in(0), &self.traffic);
         for agent in &mut self.agents {
             let leak = agent.files().and_then(|files| traffic.leaks.get(&files.version));
-            let Some(collector) = agent.collector.as_mut().filter(|_| !agent.offers.is_empty()) else {
+            let Some(collector) = agent.collector.as_mut().filter(|_| agent.has_telemetry) else {
                 continue;
             };
+            let record = self.fleet.agent_record(agent.uid).unwrap();
+            collector.track.set_proven(collector.release.is_none_or(|(_, it)| self.fleet.is_proven_on(record, it)));
             if collector.offers < agent.offers.len() {
                 if collector.offers > 0 {
-                    collector.export(now);
+                    collector.export(record.course.release, now);
                 }
                 (collector.offers, collector.started, collector.counters) = (agent.offers.len(), now, [0; 4]);
                 continue;
@@ -83,7 +89,7 @@ impl World {
             let added = [accepted, filtered, accepted - filtered - failed, failed];
             collector.counters.iter_mut().zip(added).for_each(|(counter, added)| *counter += added);
             if now.ms_since(collector.started).is_multiple_of(60_000) {
-                collector.export(now);
+                collector.export(record.course.release, now);
             }
         }
         let is_due = |sample: &&DataSample| {

@@ -202,6 +202,11 @@ impl Fleet {
         }
     }
 
+    /// Returns `true` if the release is the agent's way back now, or was when its last trial began.
+    pub fn is_proven_on(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> bool {
+        self.way_back_of(agent) == release || agent.trial().is_some_and(|trial| trial.way_back == release)
+    }
+
     /// Returns the trial as the update leaves it, or `None` if it does not change.
     fn judge(&self, now: FleetTime, update: &AgentUpdate, agent: &AgentRecord, was_unhealthy: bool) -> Option<Trial> {
         let stored = agent.trial().filter(|trial| agent.course.release == Some(trial.release))?;

@@ -218,6 +218,9 @@ impl Fleet {
         let mut rollout = Rollout { plan_of, expected_drop, ..new_rollout(cx, it, id, &group, to, plan) };
         if let Some(open) = &it.open {
             self.check_may_end(cx, it, open)?;
+            if blinds_data_gate(it, open, &rollout) {
+                return Err(Rejection::GateExceeded(open.id));
+            }
             if open.is_under_way() && open.to.id == rollout.to.id {
                 take_over_from(it, open, &mut rollout);
             }
@@ -238,6 +241,13 @@ impl Fleet {
         self.put_rollout(cx, rollout);
         Ok(())
     }
+}
+
+/// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without telemetry.
+fn blinds_data_gate(it: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
+    let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
+    let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !it.leaves_plan_of(open);
+    is_stopped && has_new_files && !new.to.telemetry && open.to.twin() == new.to.id
 }
 
 /// Lets a new rollout continue the open one, which has the same release.

@@ -54,6 +54,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::InvalidYaml,
                 Code::PreconditionFailed,
                 Code::ReservedKey,
+                Code::GateExceeded,
                 Code::RolloutOpen,
                 Code::StageEmpty,
                 Code::TooManyAffected,

@@ -76,6 +76,7 @@ fn start_route() -> Route {
             Code::NoChange,
             Code::PreconditionFailed,
             Code::ReservedKey,
+            Code::GateExceeded,
             Code::RolloutOpen,
             Code::RegionForbidden,
             Code::RegionNotFound,
