@@ -117,7 +117,8 @@ mod tests {
 
             let second = enroll(&nodes, "second").await;
             assert!(is_valid(&second, true) && !is_valid(&first, true));
-            operate(&nodes, ForgetAgent { agent: UID, fence: None }).await;
+            let fence = nodes.session(UID).map(|session| session.fence);
+            operate(&nodes, ForgetAgent { agent: UID, fence }).await;
             assert!(!is_valid(&second, true));
         });
     }
