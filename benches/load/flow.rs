@@ -58,7 +58,7 @@ pub(crate) struct Flow {
 impl Flow {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        server.call(requests::create_version("edge", "{}")).await?;
+        server.call(requests::create_version("edge", "receivers: {nop: }\n")).await?;
         server.call(requests::put_group("all", &requests::assigning_at_once("edge", "*"))).await?;
         let credentials = Credentials::default();
         let numbers: Vec<_> = (1..=self.agents as u128).collect();
