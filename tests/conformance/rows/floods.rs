@@ -172,7 +172,7 @@ fn unread_poll_responses_time_out() {
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign_files(&agent.label, &[("", "text/plain", &vec![b'#'; 900_000])]);
+    let hash = server.assign_files(&agent.label, &[("", "application/octet-stream", &vec![0xff; 900_000])]);
     agent.wait_for_desired(&hash);
     let initial_peak = server.peak_memory();
     let body = agent.message().encode_to_vec();

@@ -227,8 +227,9 @@ fn c_312_queue_to_a_slow_client() {
     TcpSocket::from_std_stream(socket).set_recv_buffer_size(256 << 10).expect("the receive buffer size is set");
     let change = |agent: &Agent<'_>, number: usize| {
         let mut body = format!("change: {number}\n").into_bytes();
-        body.resize(900_000, b'#');
-        let hash = server.assign_files(&agent.label, &[("", "text/plain", &body)]);
+        // The server would check text as YAML, which takes an unoptimized build several seconds.
+        body.resize(900_000, 0xff);
+        let hash = server.assign_files(&agent.label, &[("", "application/octet-stream", &body)]);
         agent.wait_for_desired(&hash);
         hash
     };
