@@ -11,7 +11,7 @@ use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Trac
 use ampora_live::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, ReleaseId};
-use ampora_raft::records::AgentRecord;
+use ampora_raft::records::{AgentRecord, Session};
 use ampora_rest::flow::SilenceCause;
 use ampora_time::WallTime;
 use parking_lot::Mutex;
@@ -171,7 +171,8 @@ fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
 }
 
 fn owned<'a>(server: &AgentServer, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
-    fleet.agent_record(uid).filter(|_| intake::owner(fleet, uid) == Some(server.proposer.node))
+    let is_own = |session: Session| session.node == server.proposer.node;
+    fleet.agent_record(uid).filter(|record| fleet.valid_session(record).is_some_and(is_own))
 }
 
 /// Records samples of this node's agents.
@@ -218,7 +219,9 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 /// for each agent.
 pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) -> Digest {
     let (tracks, now) = (&server.telemetry.tracks, server.clock.wall_time());
-    let is_due = |uid: &InstanceUid| owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry());
+    let is_due = |uid: &InstanceUid| {
+        tracks.read(*uid, |_| ()).is_none() && owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry())
+    };
     if has_telemetry {
         server.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
