@@ -57,7 +57,8 @@ pub(crate) struct Flow {
 
 impl Flow {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let server = Server::ampora(None, &[]).await?;
+        // Under a low limit of open files, the default leaves none for the connections of exports.
+        let server = Server::ampora(None, &["opamp.max_connections=1000"]).await?;
         server.call(requests::create_version("edge", "receivers: {nop: }\n")).await?;
         server.call(requests::put_group("all", &requests::assigning_at_once("edge", "*"))).await?;
         let credentials = Credentials::default();
