@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::files::parses_with_content;
-use ampora_collector::variables::{self, VariableError, references};
+use ampora_collector::template::{Problem, Template, ValueError};
+use ampora_collector::variables;
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
@@ -176,16 +177,8 @@ impl<'a> Renderer<'a> {
 
 /// Returns the variables to which the files refer, directly or through other variables.
 fn used_variables(template: &Files, values: &Variables) -> Variables {
-    let mut used = Variables::new();
-    let mut texts: Vec<&[u8]> = template.iter().map(|file| &file.body[..]).collect();
-    while let Some(text) = texts.pop() {
-        for (name, value) in references(text).filter_map(|(_, name)| values.get_key_value(name)) {
-            if used.insert(Arc::clone(name), Arc::clone(value)).is_none() {
-                texts.push(value.as_bytes());
-            }
-        }
-    }
-    used
+    let filled = Template::new(template).and_then(|template| template.with_variables(values));
+    filled.map(|filled| filled.used_variables().clone()).unwrap_or_default()
 }
 
 /// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.
@@ -200,15 +193,13 @@ async fn check_syntax(version: &ReleaseRef, files: Files) -> Result<(), ChangeEr
     let Some(location) = syntax_check.await.map_err(ChangeError::unreadable)? else {
         return Ok(());
     };
-    let detail = format!(
-        "with these variables, {}@{} has a syntax error in {location}: a value may need quotes",
-        version.configuration, version.version
-    );
+    let detail =
+        format!("with these variables, {}@{} has a syntax error in {location}", version.configuration, version.version);
     Err(ChangeError::invalid("/variables", detail))
 }
 
-fn variable_error(group: &Arc<str>, version: &ReleaseRef, error: VariableError) -> ChangeError {
-    let VariableError::Missing(names) = error else {
+fn variable_error(group: &Arc<str>, version: &ReleaseRef, error: ValueError) -> ChangeError {
+    let Problem::MissingVariables(names) = error.problem else {
         return ChangeError::invalid("/variables", error);
     };
     ChangeError::VariablesMissing { group: Arc::clone(group), version: group_version(version), names }

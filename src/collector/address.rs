@@ -6,9 +6,10 @@ use regex::{Captures, Regex};
 
 /// A reference, such as `${env:HOST}`.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{([^}]*)\}").expect("the pattern is valid"));
-/// The content of a reference to a variable of the environment or of a group.
+/// The content of a reference to a variable of the environment, or to a value that Ampora fills in.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"^(?<name>(?:env:|ampora:)?[A-Za-z0-9_.-]+)(?::-(?<default>.*))?$").expect("the pattern is valid")
+    Regex::new(r"^(?<name>ampora:[A-Za-z0-9_./-]+|(?:env:)?[A-Za-z0-9_.-]+)(?::-(?<default>.*))?$")
+        .expect("the pattern is valid")
 });
 /// An address, a URL or a target of gRPC, in which each reference is masked with `$`.
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {

@@ -29,12 +29,15 @@ use ampora_raft::records::Variables;
 pub(crate) use ampora_rest::checks::Severity;
 
 use self::findings::Findings;
+pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
+pub(crate) use self::walk::walk;
 use super::components::{Component, ComponentKind};
+use super::own_metrics;
+use super::template::{self, Problem, Reference, Template, ValueError, ValueKind};
 use super::tree::{self, SourceRange, YamlNode, YamlValue};
 use super::yaml::{self, SyntaxError};
-use super::{own_metrics, variables};
 
 /// Maximum number of findings in a report.
 pub const FINDINGS_MAX: usize = 100;
@@ -160,7 +163,7 @@ pub(crate) fn merged(files: &[SourceFile<'_>]) -> Option<YamlNode> {
 /// content but none is meant for a collector.
 fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<YamlNode> {
     let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
-    sorted_files.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
+    sorted_files.sort_by_key(|(_, file)| merge_order(file.name));
     let mut merged: Option<YamlNode> = None;
     let (mut has_unread_file, mut has_foreign_file) = (false, false);
     for (file_index, file) in sorted_files {
@@ -207,8 +210,8 @@ fn ignored_line(text: &str) -> Option<usize> {
     if rest.peek().is_none() { Some(1) } else { rest.find(is_content).map(|(number, _)| number) }
 }
 
-fn empty_root() -> YamlNode {
-    YamlNode { value: YamlValue::Map(Vec::new()), location: SourceRange::point(0, 1, 1), is_plain: false }
+pub(crate) fn empty_root() -> YamlNode {
+    YamlNode { value: YamlValue::Map(Vec::new()), location: SourceRange::point(0, 1, 1), is_plain: false, tag: None }
 }
 
 /// Applies the rules to the merged files, and describes their structure.
@@ -241,27 +244,41 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     }
 }
 
+/// Finds the first `${ampora:…}` that no value can fill. A syntax error is left to the other rules.
+pub(crate) fn unfillable_reference(files: &Files) -> Option<Finding> {
+    let ValueError { place, problem } = Template::new(files).err().filter(|it| it.problem != Problem::Unreadable)?;
+    Some(Finding {
+        severity: Severity::Error,
+        rule: "invalid_reference",
+        message: problem.to_string(),
+        location: SourceRange::point(files.iter().position(|file| file.name == place.file)?, place.line, 1),
+        path: String::new(),
+    })
+}
+
 /// Finds references to variables that the group does not define.
 pub fn undefined_variables<'a>(
     files: &'a Files,
     group: &'a str,
     values: &'a Variables,
 ) -> impl Iterator<Item = Finding> + 'a {
-    files.iter().enumerate().flat_map(move |(file, source)| {
-        let undefined = variables::references(&source.body).filter(|(_, name)| !values.contains_key(*name));
-        undefined.map(move |(range, name)| {
-            let text_before = String::from_utf8_lossy(&source.body[..range.start]);
-            let line = text_before.matches('\n').count() + 1;
-            let column = text_before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+    let is_undefined =
+        |it: &Reference| it.kind == ValueKind::Variable && !it.has_default && !values.contains_key(&*it.name);
+    template::references(files).into_iter().filter(is_undefined).map(
+        move |Reference { name, place, columns, .. }| {
+            let file = files.iter().position(|file| file.name == place.file).unwrap_or_default();
             Finding {
                 severity: Severity::Warning,
                 rule: "undefined_variable",
                 message: format!("group {group} has no variable {name:?}"),
-                location: SourceRange { file, line, column, end_line: line, end_column: column + range.len() },
+                location: SourceRange {
+                    end_column: columns.end,
+                    ..SourceRange::point(file, place.line, columns.start)
+                },
                 path: String::new(),
             }
-        })
-    })
+        },
+    )
 }
 
 /// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the

@@ -9,7 +9,18 @@ use serde_json::Value;
 use crate::bridge;
 use crate::check::{self, CheckReport, SourceFile, Unchecked};
 use crate::components::Component;
+use crate::tree::{self, YamlNode};
 use crate::yaml::{self, SyntaxError};
+
+/// The rules that only a complete configuration has to meet.
+const RULES_OF_THE_WHOLE: [&str; 6] = [
+    "incomplete_pipeline",
+    "missing_extension",
+    "no_pipelines",
+    "one_sided_connector",
+    "undefined_component",
+    "unused_component",
+];
 
 /// The format of a file, derived from its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +65,9 @@ pub struct UnreadableFile {
 /// Checks the YAML files of a version, merged as a collector would receive them. Resources for the operator's bridge
 /// are checked one by one.
 pub fn check_files(files: &Files) -> CheckedFiles {
-    let found = bridge::check(files).unwrap_or_else(|| check_as_collector(files));
+    let mut found = bridge::check(files).unwrap_or_else(|| check_as_collector(files));
+    found.findings.splice(..0, check::unfillable_reference(files));
+    found.findings.truncate(check::FINDINGS_MAX);
     let pipelines = found.pipelines.into_iter().map(|pipeline| Pipeline {
         signal: pipeline.signal().to_owned(),
         exporters: pipeline.exporters,
@@ -71,6 +84,14 @@ pub fn check_files(files: &Files) -> CheckedFiles {
         ..CheckedConfiguration::default()
     };
     CheckedFiles { report, required: found.required_components }
+}
+
+/// Checks files that are, or may become, a part. It omits the findings that other parts can resolve, such as a component
+/// that is not defined or not used.
+pub fn check_part(files: &Files) -> CheckedFiles {
+    let mut checked = check_files(files);
+    checked.report.findings.retain(|finding| !RULES_OF_THE_WHOLE.contains(&&*finding.rule));
+    checked
 }
 
 /// Checks the files as those of one collector.
@@ -98,10 +119,21 @@ fn is_yaml(file: &File) -> bool {
 }
 
 /// Returns whether a file may be meant for a supervisor, which reads every file as YAML, whatever its content type.
-fn is_checked_as_yaml(file: &File) -> bool {
+pub(crate) fn is_checked_as_yaml(file: &File) -> bool {
     // Some JSON is not YAML to a collector, such as the escape `\/`.
     let has_pipelines = |json: Value| json.pointer("/service/pipelines").is_some();
     is_yaml(file) || yaml::read(&file.body).is_ok() || serde_json::from_slice(&file.body).is_ok_and(has_pipelines)
+}
+
+/// Parses a file as a collector does. `index` is recorded in positions.
+///
+/// # Errors
+/// Returns the line from which the file cannot be read.
+pub(crate) fn tree(file: &File, index: usize) -> Result<YamlNode, usize> {
+    let summary = yaml::read(&file.body).map_err(|error| error.line)?;
+    let root = tree::read(&yaml::decode_text(&file.body).map_err(|error| error.line)?, index);
+    // A file with only comments has no document.
+    root.map(check::expand_paths).or_else(|| (!summary.has_content).then(check::empty_root)).ok_or(1)
 }
 
 /// Converts a finding of the checker into its API representation. Looks up the file name in `files`, and redacts
@@ -181,6 +213,37 @@ mod tests {
             assert!(rules(&[other]).is_empty(), "{other:?}");
             assert_eq!(rules(&[("a.yaml", collector), other]), [format!("foreign_file {}", other.0)]);
         }
+    }
+
+    #[test]
+    fn references_are_reported_only_if_they_cannot_be_filled() {
+        let text = "\
+receivers: {a: {port: ${ampora:label.port:-1}, pattern: '${ampora:v:-^a{2}$}'}}
+exporters:
+  b:
+    endpoint: https://ada:${ampora:secret.word}@${ampora:label.k8s.io/zone}.example
+    password: ${ampora:label.k8s.io/word}
+    headers: {Authorization: Bearer ${ampora:secret.token}, api-key: '${ampora:secret.key}'}
+service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}}
+";
+        assert_eq!(rules(&[("a", text)]), [""; 0]);
+        assert_eq!(rules(&[("a", "exporters: {b: {a: '${env:${ampora:label.a}}'}}")])[0], "invalid_reference a");
+    }
+
+    #[test]
+    fn a_part_need_not_be_complete() {
+        let rules = |text: &'static str| -> Vec<_> {
+            let files = Files::new(vec![File { body: text.into(), ..File::default() }]).unwrap();
+            check_part(&files).report.findings.into_iter().map(|finding| finding.rule).collect()
+        };
+        for part in [
+            "exporters: {a: }",
+            "exporters: {a: {auth: {authenticator: b}}, c: }\nservice: {pipelines: {logs: {exporters: [a, d]}}}",
+            "connectors: {count: }\nservice: {pipelines: {logs: {exporters: [count]}}}",
+        ] {
+            assert_eq!(rules(part), [""; 0], "{part}");
+        }
+        assert_eq!(rules("service: {pipelines: {logs: {exporter: [a]}}}"), ["unknown_key"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Parses, checks, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
+//! Parses, checks, merges, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
 
 mod address;
 pub mod adopt;
@@ -8,9 +8,12 @@ pub mod components;
 pub mod destinations;
 pub mod files;
 pub mod own_metrics;
+pub mod parts;
 pub mod reception;
+mod references;
 pub mod secrets;
 pub mod synopsis;
+pub mod template;
 mod tree;
 pub mod variables;
 pub mod yaml;

@@ -1,4 +1,10 @@
-//! Finds the variables from which a configuration takes secrets. [`redact`] defines a secret.
+//! Follows secrets through a configuration: the components that hold a stored secret, and the variables from which
+//! settings take one in plain text, as [`redact`] defines it.
+
+mod connections;
+mod holders;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,6 +13,9 @@ use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
 use ampora_view::redact::{self, Certainty};
 
+pub use self::connections::HostProblem;
+pub use self::holders::{HostError, SecretUse, Untraceable, uses};
+use crate::references::{self, ValueKind};
 use crate::variables;
 
 /// Returns the names of the variables that the files use where a secret of at least the certainty `threshold` stands.
@@ -41,33 +50,10 @@ pub fn plain_secret_variables(files: &Files, values: &Variables) -> BTreeSet<Arc
         if let Some(value) = values.get(&name)
             && names.insert(name)
         {
-            pending.extend(variables::references(value.as_bytes()).map(|(_, name)| Arc::from(name)));
+            pending
+                .extend(references::scan(value).filter(|it| it.kind == ValueKind::Variable).map(|it| it.name.into()));
         }
     }
     names.retain(|name| values.get(name).is_some_and(|value| redact::is_plain_credential(value)));
     names
-}
-
-#[cfg(test)]
-mod tests {
-    use ampora_proto::config::File;
-
-    use super::*;
-
-    #[test]
-    fn a_variable_is_a_plain_secret_if_it_is_used_as_one_and_holds_no_reference() {
-        let body = "password: ${ampora:db}\ntoken: ${ampora:env}\nsecret: ${ampora:outer}\nsite: ${ampora:site}\n\
-                    headers:\n  tenant: ${ampora:site}\n  team: ${ampora:random}\n";
-        let files = Files::new(vec![File { name: String::new(), content_type: String::new(), body: body.into() }]);
-        let values = [
-            ("db", "#hunter22"),
-            ("env", "${env:TOKEN}"),
-            ("inner", "hunter22"),
-            ("outer", "${ampora:inner}"),
-            ("random", "4f9a1c7e0b3d5a2f8c6e1d9b"),
-            ("site", "oslo"),
-        ];
-        let names = plain_secret_variables(&files.unwrap(), &values.map(|(k, v)| (k.into(), v.into())).into());
-        assert_eq!(names.iter().map(|name| &**name).collect::<Vec<_>>(), ["db", "inner", "random"]);
-    }
 }

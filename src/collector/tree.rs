@@ -13,6 +13,8 @@ use crate::yaml;
 const COPIED_BYTES_BASE: usize = 256 * 1024;
 /// The further memory in bytes that these copies may take for each byte of a file.
 const COPIED_BYTES_PER_BYTE: usize = 32;
+/// The tags with which go-yaml reads a scalar as something other than its text.
+const CONVERTING_TAGS: [&str; 6] = ["binary", "bool", "float", "int", "null", "timestamp"];
 
 /// A value and its source position.
 #[derive(Clone, Debug)]
@@ -21,6 +23,8 @@ pub(super) struct YamlNode {
     pub(super) location: SourceRange,
     /// Whether this is a scalar without quotes, whose type depends on its text.
     pub(super) is_plain: bool,
+    /// The type into which a tag such as `!!int` converts the text of a scalar.
+    pub(super) tag: Option<&'static str>,
 }
 
 /// A range in a source file. Lines and columns start at 1, and the end is exclusive.
@@ -86,6 +90,7 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
         let anchor = event.anchor_id();
         let has_other_type = event.tag().is_some_and(|tag| !tag.is_yaml_core_schema_tag("null"));
         let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, ..)) && !has_other_type;
+        let tag = CONVERTING_TAGS.into_iter().find(|it| event.tag().is_some_and(|tag| tag.is_yaml_core_schema_tag(it)));
         let (value, end) = if let Some(target) = event.alias_id() {
             return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);
         } else if let Some((text, style)) = event.scalar() {
@@ -104,7 +109,7 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
             end_line: end.line(),
             end_column: end.col() + 1,
         };
-        let node = YamlNode { value, location, is_plain };
+        let node = YamlNode { value, location, is_plain, tag };
         if let Some(anchor) = anchor {
             self.anchors.insert(anchor, copy_within(&node, &mut self.copy_budget)?);
         }

@@ -1,23 +1,23 @@
-//! Replaces `${ampora:NAME}` in configuration files with the variables of a group of agents.
-//!
-//! The replacement is textual. `$$` is the collector's escape for `$`, so `$${ampora:NAME}` is not a reference.
-//!
-//! The replicated log stores only the hash of the result, and every node renders the files itself. The result for given
-//! inputs must therefore never change.
+//! Validates the variables of a group, and resolves the references between them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
+use ampora_proto::config::Files;
 use ampora_raft::fleet::check_variables_size;
 use ampora_raft::fleet::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
 use ampora_raft::records::Variables;
 
-const PREFIX: &[u8] = b"${ampora:";
+use crate::references::{self, ValueKind, Written};
+use crate::template::{Template, ValueError};
+use crate::yaml::scalar::is_printable;
+
 /// Maximum length of a name in bytes.
 const NAME_BYTES_MAX: usize = 64;
+/// Maximum number of references that are followed in a row.
+const CHAIN_MAX: usize = 2 * VARIABLES_MAX;
 
-/// An error in validating variables or rendering files with them. It never contains the value of a variable.
+/// An error in the variables of a group. It never contains the value of a variable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VariableError {
     /// There are too many variables, or they are too long.
@@ -26,12 +26,18 @@ pub enum VariableError {
     /// The name is invalid.
     #[error("{0:?} is not a name of 1 to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-'")]
     Name(String),
+    /// The name would refer to a label or a secret.
+    #[error("the name {0} is reserved for a {1}")]
+    Reserved(String, ValueKind),
     /// Two names differ only in case.
     #[error("the variables {0} and {1} differ only in case")]
     Case(String, String),
-    /// The value could change the structure of a file.
+    /// The value is not one line of text.
     #[error("the value of {0} contains a line break or another control character")]
     Control(String),
+    /// Defaults and variables refer to each other too many times in a row.
+    #[error("more than {CHAIN_MAX} references lead to the value of {0}")]
+    TooDeep(String),
     /// The listed variables form a cycle of references.
     #[error("a variable refers to itself: {}", .0.join(" -> "))]
     Cycle(Vec<String>),
@@ -41,41 +47,6 @@ pub enum VariableError {
     /// The value is too large once its references are replaced.
     #[error("the value of {0} exceeds {VARIABLES_BYTES_MAX} bytes with its references replaced")]
     ValueTooLarge(String),
-    /// The files use these variables, which do not exist. At most [`VARIABLES_MAX`] are listed.
-    #[error("undefined variables: {}", .0.join(", "))]
-    Missing(Vec<String>),
-    /// The rendered files are too large.
-    #[error("the files exceed {BODY_BYTES_MAX} bytes with their variables replaced")]
-    FilesTooLarge,
-}
-
-/// The value of each variable after the references in it have been replaced.
-type ResolvedValues<'a> = BTreeMap<&'a str, Vec<u8>>;
-
-/// Returns the byte range and the variable name of each `${ampora:NAME}` in `text`.
-///
-/// Invalid names are returned too, so that a typo is reported as a missing variable instead of reaching agents.
-pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
-    let mut offset = 0;
-    std::iter::from_fn(move || {
-        loop {
-            let start = offset + text[offset..].iter().position(|byte| *byte == b'$')?;
-            let rest = &text[start..];
-            if let Some(name) = rest.strip_prefix(PREFIX).and_then(referenced_name) {
-                offset = start + PREFIX.len() + name.len() + 1;
-                return Some((start..offset, name));
-            }
-            offset = start + if rest.starts_with(b"$$") { 2 } else { 1 };
-        }
-    })
-}
-
-/// Returns the text before the closing brace, if the brace is on the same line and within twice the maximum length of
-/// a name.
-fn referenced_name(rest: &[u8]) -> Option<&str> {
-    let lookahead = rest.iter().take(2 * NAME_BYTES_MAX);
-    let end = lookahead.take_while(|byte| **byte != b'\n').position(|byte| *byte == b'}')?;
-    std::str::from_utf8(&rest[..end]).ok()
 }
 
 /// Checks the variables that an operator gives to a group.
@@ -90,92 +61,110 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             return Err(VariableError::Name(name.to_string()));
         }
+        if let (kind @ (ValueKind::Label | ValueKind::Secret), _) = ValueKind::of(name) {
+            return Err(VariableError::Reserved(name.to_string(), kind));
+        }
         if let Some(other) = by_lowercase.insert(name.to_ascii_lowercase(), name) {
             return Err(VariableError::Case(other.to_string(), name.to_string()));
         }
-        // YAML 1.1 also ends a line at the Unicode line and paragraph separators.
-        if value.contains(char::is_control) || value.contains(['\u{2028}', '\u{2029}']) {
+        if !value.chars().all(is_printable) {
             return Err(VariableError::Control(name.to_string()));
         }
     }
-    resolve(values).map(drop)
+    let mut resolver = Resolver::new(values);
+    values.keys().try_for_each(|name| resolver.resolve(name, None, Notation::Verbatim).map(drop))
 }
 
-/// Replaces all references in the files.
+/// Returns the files with their variables filled in. Labels and secrets are still references.
 ///
 /// # Errors
-/// Fails if variables are missing or invalid, or if the result exceeds the maximum size of a configuration version.
-pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError> {
-    let all_references = files.iter().flat_map(|file| references(&file.body));
-    let missing: BTreeSet<&str> =
-        all_references.map(|(_, name)| name).filter(|name| !values.contains_key(*name)).collect();
-    if !missing.is_empty() {
-        let names = missing.into_iter().take(VARIABLES_MAX);
-        return Err(VariableError::Missing(names.map(str::to_owned).collect()));
-    }
-    let resolved = resolve(values)?;
-    let mut bytes_left = BODY_BYTES_MAX;
-    let mut rendered = Vec::new();
-    for file in files {
-        let body = replace_references(&file.body, &resolved, bytes_left).ok_or(VariableError::FilesTooLarge)?;
-        bytes_left -= body.len();
-        rendered.push(File { body: body.into(), ..file.clone() });
-    }
-    Files::new(rendered).map_err(|_| VariableError::FilesTooLarge)
+/// Fails as [`Template::new`] and [`Template::with_variables`] do.
+pub fn render(files: &Files, values: &Variables) -> Result<Files, ValueError> {
+    Ok(Template::new(files)?.with_variables(values)?.files().clone())
 }
 
-fn resolve(values: &Variables) -> Result<ResolvedValues<'_>, VariableError> {
-    let mut resolved = ResolvedValues::new();
-    for name in values.keys() {
-        resolve_one(name, values, &[], &mut resolved)?;
-    }
-    Ok(resolved)
+/// The way in which a value is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Notation {
+    /// The value is unchanged.
+    Verbatim,
+    /// Each `$` is escaped for a collector, unless it is among those before a `{`.
+    Collector,
 }
 
-/// Replaces the references in the variable `name`, which must exist, and adds its value to `resolved`.
-///
-/// `chain` lists the variables whose references led here, to detect cycles.
-fn resolve_one<'a>(
-    name: &'a str,
+impl Notation {
+    fn push(self, out: &mut String, text: &str) {
+        for piece in text.split_inclusive(|character| character != '$') {
+            if self == Self::Collector && !piece.ends_with('{') {
+                out.extend(piece.matches('$'));
+            }
+            out.push_str(piece);
+        }
+    }
+}
+
+/// Replaces the variables in the values of variables, and remembers the results.
+pub(crate) struct Resolver<'a> {
     values: &'a Variables,
-    chain: &[&str],
-    resolved: &mut ResolvedValues<'a>,
-) -> Result<(), VariableError> {
-    if resolved.contains_key(name) {
-        return Ok(());
-    }
-    let extended_chain = [chain, &[name]].concat();
-    if chain.contains(&name) {
-        let cycle = extended_chain.into_iter().skip_while(|link| *link != name);
-        return Err(VariableError::Cycle(cycle.map(str::to_owned).collect()));
-    }
-    let value = values[name].as_bytes();
-    for (_, other) in references(value) {
-        if !values.contains_key(other) {
-            return Err(VariableError::Dangling(name.to_owned(), other.to_owned()));
-        }
-        resolve_one(other, values, &extended_chain, resolved)?;
-    }
-    let value = replace_references(value, resolved, VARIABLES_BYTES_MAX);
-    let value = value.ok_or_else(|| VariableError::ValueTooLarge(name.to_owned()))?;
-    resolved.insert(name, value);
-    Ok(())
+    resolved: BTreeMap<(&'a Arc<str>, Notation), String>,
+    /// The variables whose values or defaults are being resolved, the outermost first.
+    chain: Vec<String>,
 }
 
-/// Replaces references with their values, which must all be in `resolved`. Returns `None` as soon as the result exceeds
-/// `bytes_max`.
-fn replace_references(text: &[u8], resolved: &ResolvedValues<'_>, bytes_max: usize) -> Option<Vec<u8>> {
-    let (mut result, mut copied_up_to) = (Vec::new(), 0);
-    for (range, name) in references(text) {
-        result.extend_from_slice(&text[copied_up_to..range.start]);
-        result.extend_from_slice(&resolved[name]);
-        copied_up_to = range.end;
-        if result.len() > bytes_max {
-            return None;
-        }
+impl<'a> Resolver<'a> {
+    pub(crate) fn new(values: &'a Variables) -> Self {
+        Self { values, resolved: BTreeMap::new(), chain: Vec::new() }
     }
-    result.extend_from_slice(&text[copied_up_to..]);
-    (result.len() <= bytes_max).then_some(result)
+
+    /// Returns the value of a reference to a variable. Labels and secrets in it are still references.
+    pub(crate) fn value(&mut self, reference: &Written<'_>, notation: Notation) -> Result<String, VariableError> {
+        self.resolve(reference.name, reference.default, notation)
+    }
+
+    /// Returns the variables that were needed.
+    pub(crate) fn into_used(self) -> Variables {
+        self.resolved.into_keys().map(|(name, _)| (Arc::clone(name), Arc::clone(&self.values[name]))).collect()
+    }
+
+    fn resolve(&mut self, name: &str, default: Option<&str>, notation: Notation) -> Result<String, VariableError> {
+        let Some((key, value)) = self.values.get_key_value(name) else {
+            let dangling = || VariableError::Dangling(self.chain.last().cloned().unwrap_or_default(), name.to_owned());
+            return self.expand(name, default.ok_or_else(dangling)?, notation);
+        };
+        if let Some(resolved) = self.resolved.get(&(key, notation)) {
+            return Ok(resolved.clone());
+        } else if let Some(start) = self.chain.iter().position(|link| link == name) {
+            return Err(VariableError::Cycle([&self.chain[start..], &[name.to_owned()]].concat()));
+        }
+        let resolved = self.expand(name, value, notation)?;
+        self.resolved.insert((key, notation), resolved.clone());
+        Ok(resolved)
+    }
+
+    /// Replaces the variables in `text`, which is the value or the default of the variable `name`.
+    fn expand(&mut self, name: &str, text: &str, notation: Notation) -> Result<String, VariableError> {
+        if self.chain.len() == CHAIN_MAX {
+            return Err(VariableError::TooDeep(name.to_owned()));
+        }
+        self.chain.push(name.to_owned());
+        // Escapes can double the length.
+        let bytes_max = VARIABLES_BYTES_MAX * if notation == Notation::Collector { 2 } else { 1 };
+        let ((references, rest), mut out) = (references::split(text), String::new());
+        for (before, reference) in references {
+            notation.push(&mut out, before);
+            if reference.kind == ValueKind::Variable && reference.is_valid() {
+                out += &self.value(&reference, notation)?;
+            } else {
+                out += &text[reference.range];
+            }
+            if out.len() > bytes_max {
+                return Err(VariableError::ValueTooLarge(name.to_owned()));
+            }
+        }
+        notation.push(&mut out, rest);
+        self.chain.pop();
+        Ok(out)
+    }
 }
 
 #[cfg(test)]
@@ -186,32 +175,6 @@ mod tests {
         pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect()
     }
 
-    fn files(text: &str) -> Files {
-        let file = File { body: text.to_owned().into(), ..File::default() };
-        Files::new(vec![file]).unwrap()
-    }
-
-    fn rendered(text: &str, pairs: &[(&str, &str)]) -> Result<String, VariableError> {
-        let files = render(&files(text), &values(pairs))?;
-        Ok(files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect())
-    }
-
-    #[test]
-    fn only_unescaped_references_are_replaced() {
-        let pairs = [("host", "${ampora:site}.example"), ("site", "oslo"), ("d", "$")];
-        for (text, expected) in [
-            ("a: ${ampora:host}:${ampora:site}$", "a: oslo.example:oslo$"),
-            ("$${ampora:site} $$${ampora:site}", "$${ampora:site} $$oslo"),
-            ("${env:KEY_${ampora:site}}", "${env:KEY_oslo}"),
-            ("${ampora:d}{ampora:site}", "${ampora:site}"),
-            ("${ampora:site\n}", "${ampora:site\n}"),
-        ] {
-            assert_eq!(rendered(text, &pairs).as_deref(), Ok(expected));
-        }
-        let missing = rendered("${ampora:Site} ${ampora:a:-1} ${ampora:Site}", &pairs);
-        assert_eq!(missing.unwrap_err().to_string(), "undefined variables: Site, a:-1");
-    }
-
     #[test]
     fn errors_describe_invalid_variables() {
         for (pairs, expected_text) in [
@@ -219,6 +182,7 @@ mod tests {
             (&[("a", "${ampora:b}"), ("b", "${ampora:c}"), ("c", "${ampora:b}")], "itself: b -> c -> b"),
             (&[("a", "${ampora:b}")], "a refers to b"),
             (&[("a", ""), ("A", "")], "only in case"),
+            (&[("secret.a", "")], "reserved for a secret"),
             (&[("a b", "")], "not a name"),
             (&[("a", "1\nb: 2")], "line break"),
         ] {
@@ -236,8 +200,5 @@ mod tests {
             doubling.insert(format!("v{n}").into(), twice.into());
         }
         assert_eq!(validate(&doubling), Err(VariableError::ValueTooLarge("v46".to_owned())));
-        let (text, value) = ("${ampora:a}".repeat(1024), "x".repeat(1024));
-        assert!(rendered(&text, &[("a", &value)]).is_ok());
-        assert_eq!(rendered(&(text + "x"), &[("a", &value)]), Err(VariableError::FilesTooLarge));
     }
 }

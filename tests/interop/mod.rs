@@ -28,6 +28,7 @@ mod library;
 mod mistakes;
 mod older;
 mod onboarding;
+mod parts;
 mod recoveries;
 mod restarts;
 mod schemathesis;

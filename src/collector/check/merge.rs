@@ -7,6 +7,21 @@ use crate::tree::{YamlNode, YamlValue};
 /// The depth down to which paths in keys are expanded. It bounds the nesting that a long key can create.
 const PATH_DEPTH_MAX: usize = 8;
 
+/// Returns the key by which supervisors order files: by name, with the unnamed file last.
+pub(crate) fn merge_order(name: &str) -> (bool, &str) {
+    (name.is_empty(), name)
+}
+
+/// Merges the trees of files, each given with its name, as a supervisor does.
+pub(crate) fn merge_trees(mut trees: Vec<(&str, YamlNode)>) -> YamlNode {
+    trees.sort_by_key(|(name, _)| merge_order(name));
+    let mut merged = super::empty_root();
+    for (_, tree) in trees.into_iter().filter(|(_, tree)| !tree.entries().is_empty()) {
+        merge(&mut merged, tree);
+    }
+    merged
+}
+
 /// Merges a later file into `earlier`. Maps are merged and other values are replaced.
 ///
 /// The exception is `service::extensions`, whose lists supervisors concatenate.
@@ -38,7 +53,7 @@ fn merge_at(earlier: &mut YamlNode, later: YamlNode, path: &mut Vec<String>) {
 }
 
 /// Turns each key of the form `a::b` into a map `a` with the key `b`.
-pub(super) fn expand_paths(mut root: YamlNode) -> YamlNode {
+pub(crate) fn expand_paths(mut root: YamlNode) -> YamlNode {
     expand_below(&mut root, PATH_DEPTH_MAX);
     root
 }
@@ -54,13 +69,17 @@ fn expand_below(node: &mut YamlNode, depth_left: usize) {
     for (key, value) in written {
         let text = key_text(&key);
         let (first, rest) = text.split_once("::").map_or((&*text, None), |(first, rest)| (first, Some(rest)));
-        let at_key = |value| YamlNode { value, location: key.location, is_plain: false };
+        let at_key = |value| YamlNode { value, location: key.location, is_plain: false, tag: None };
         let position = *positions.entry(first.to_owned()).or_insert_with(|| {
-            entries.push((at_key(YamlValue::Text(first.to_owned())), at_key(YamlValue::Map(Vec::new()))));
+            let name = if rest.is_some() { at_key(YamlValue::Text(first.to_owned())) } else { key.clone() };
+            entries.push((name, at_key(YamlValue::Map(Vec::new()))));
             entries.len() - 1
         });
         let target = &mut entries[position].1;
         match (rest.map(|rest| at_key(YamlValue::Text(rest.to_owned()))), &mut target.value) {
+            (None, YamlValue::Map(inner)) if !inner.is_empty() && !value.entries().is_empty() => {
+                inner.extend_from_slice(value.entries());
+            }
             (None, _) => *target = value,
             (Some(rest), YamlValue::Map(inner)) => inner.push((rest, value)),
             (Some(rest), _) => *target = at_key(YamlValue::Map(vec![(rest, value)])),

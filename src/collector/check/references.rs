@@ -7,7 +7,6 @@ use super::findings::{Findings, shorten};
 use super::structure::CONFIG_SOURCES;
 use super::walk::walk;
 use crate::tree::YamlNode;
-use crate::variables;
 
 /// Returns whether a value contains a reference. Neither its text nor its type is known then.
 pub(super) fn has_reference(node: &YamlNode) -> bool {
@@ -16,7 +15,7 @@ pub(super) fn has_reference(node: &YamlNode) -> bool {
 
 /// Returns whether a text contains `${ampora:NAME}`. Unlike a collector's references, these are replaced in keys too.
 pub(super) fn has_variable(text: &str) -> bool {
-    variables::references(text.as_bytes()).next().is_some()
+    crate::references::scan(text).next().is_some()
 }
 
 /// Returns the text between the braces of each reference that contains no other reference.
@@ -52,7 +51,9 @@ fn problem(reference: &str) -> Option<String> {
     let is_scheme = scheme.len() > 1 && scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && is_word(scheme, "+.-");
     let is_name = name.starts_with(|c: char| !c.is_ascii_digit()) && is_word(name, "_");
     let (scheme, name) = (shorten(scheme), shorten(name));
-    if rest.starts_with('-') && !["env", "file", "yaml", "ampora"].contains(&scheme) {
+    if scheme == "ampora" {
+        None
+    } else if rest.starts_with('-') && !["env", "file", "yaml"].contains(&scheme) {
         Some(format!("a default value needs the prefix env: write ${{env:{scheme}:-…}}"))
     } else if !is_scheme {
         Some(format!("{scheme:?} is not a source of values, such as env: write $${{ for the text ${{"))

@@ -35,6 +35,8 @@ fn an_endpoint_is_reduced_to_host_and_port() {
         ("dns://192.0.2.1/gateway:4317", "gateway:4317"),
         ("[2001:db8::1]:4317", "[2001:db8::1]:4317"),
         ("${env:GATEWAY}", "${env:GATEWAY}"),
+        ("${ampora:label.k8s.io/zone:-a}.example:4317", "${ampora:label.k8s.io/zone:-a}.example:4317"),
+        ("https://ada:${ampora:secret.word}@a.example", "a.example:443"),
         ("${ampora:gateway}:4317", "${ampora:gateway}:4317"),
         ("https://${env:SITE}.example.net/v1", "${env:SITE}.example.net:443"),
         ("gateway:${env:PORT:-4317}", "gateway:${env:PORT:-4317}"),

@@ -7,6 +7,7 @@
 //! decoding.
 
 mod decode;
+pub(crate) mod scalar;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use serde_saphyr::granit_parser::{Event, Parser};
 
 use super::SyntaxError;
+use crate::references;
 
 /// Maximum nesting depth. The YAML deserializer has the same limit.
 const DEPTH_MAX: usize = 128;
@@ -14,8 +15,14 @@ const DEPTH_MAX: usize = 128;
 const BRACKETS_MAX: usize = 1024;
 /// Characters that [`translate`] may hide from a parser, each with its substitute. The substitutes are Unicode
 /// noncharacters, which are reserved for such internal use.
-const SUBSTITUTES: [(char, char); 4] =
-    [(':', '\u{fdd0}'), ('\\', '\u{fdd1}'), ('/', '\u{fdd2}'), ('\u{feff}', '\u{fdd3}')];
+const SUBSTITUTES: [(char, char); 6] = [
+    ('{', '\u{fdd4}'),
+    ('}', '\u{fdd5}'),
+    (':', '\u{fdd0}'),
+    ('\\', '\u{fdd1}'),
+    ('/', '\u{fdd2}'),
+    ('\u{feff}', '\u{fdd3}'),
+];
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
@@ -101,15 +108,19 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// - In a plain scalar inside brackets, go-yaml reads `:` before a comma or bracket as text.
 /// - Within double quotes, go-yaml knows the escape `\'`, and does not know `\/`.
 /// - go-yaml reads a byte order mark after the start as text.
+/// - go-yaml never sees the braces of `${ampora:NAME}`, so that reference needs no quotes inside brackets.
 ///
 /// In all other contexts, both the originals and their substitutes are ordinary text.
 pub(crate) fn translate(text: &str) -> String {
     let mut translated = String::with_capacity(text.len());
     let (mut previous, mut is_escaped) = (' ', false);
-    let mut characters = text.chars().peekable();
-    while let Some(character) = characters.next() {
-        let next = characters.peek().copied();
+    let mut characters = text.char_indices().peekable();
+    let mut references = references::scan(text).filter(|it| it.is_valid()).map(|it| it.range).peekable();
+    while let Some((offset, character)) = characters.next() {
+        let next = characters.peek().map(|(_, next)| *next);
+        references.next_if(|range| range.end <= offset);
         let is_hidden = match character {
+            '{' | '}' => references.peek().is_some_and(|range| range.contains(&offset)),
             ':' => is_word_character(previous) && next.is_some_and(|next| ",?[]{}".contains(next)),
             '\\' => !is_escaped && next == Some('\''),
             '/' => is_escaped,

@@ -362,7 +362,7 @@ pub(super) fn strip_reference(text: &str) -> Option<&str> {
         });
         let is_group_variable = inner
             .strip_prefix("ampora:")
-            .is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)));
+            .is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte)));
         return (is_variable_name(name) || is_stored || is_group_variable).then_some(after);
     }
     let end = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(rest.len());

@@ -59,10 +59,10 @@ async fn a_right_and_a_wrong_guess_get_the_same_answer() {
 #[tokio::test]
 async fn a_viewers_template_is_not_rendered_with_stored_values() {
     let (app, mut body) = app_with_secrets().await;
-    body["configurations"]["template"] = version("a: '${ampora:word}'\n");
+    body["configurations"]["template"] = version("'${ampora:word}': 1\n");
     let mut answers = Vec::new();
-    // The second value would be a syntax error in that template.
-    for word in ["hunter22", "hunter'22"] {
+    // The second value would be refused in that template.
+    for word in ["hunter22", "hunter::22"] {
         app.write(Method::PUT, "/groups/b").json(&json!({"variables": {"word": word}})).send().await.ok(200);
         let answer = as_viewer(&app, Method::POST, "/apply?dry_run=true", &body).await.ok(200);
         answers.push(answer["effect"]["starts"][0]["to"].clone());

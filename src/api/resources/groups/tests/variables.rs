@@ -85,7 +85,7 @@ async fn missing_and_invalid_variables_change_nothing() {
     let preview = app.get("/groups/lab/preview?selector=*&configuration=edge");
     preview.await.problem(409, "variables_missing");
     put_group(&app, "prod", json!({"variables": {}})).await.problem(409, "variables_missing");
-    for value in ["${ampora:site}", "a: b", "[REDACTED]"] {
+    for value in ["${ampora:site}", "a\nb", "[REDACTED]"] {
         put_group(&app, "prod", variables_for(value)).await.problem(422, "validation_failed");
     }
     assert_eq!(app.get("/groups/prod").await.ok(200)["revision"], group["revision"]);

@@ -1,0 +1,153 @@
+//! Merges a configuration and its parts into one file. `docs/parts.md` has the rules.
+//!
+//! References are ordinary text here. Nodes merge the files themselves, so the result for given inputs must never change.
+
+mod combine;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::fmt;
+use std::sync::Arc;
+
+use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
+
+use crate::template::Place;
+use crate::tree::{SourceRange, YamlNode};
+use crate::{bridge, check, files, yaml};
+
+/// Maximum number of parts in one merge.
+pub const PARTS_MAX: usize = 32;
+
+/// A configuration that is added to another.
+#[derive(Clone, Copy, Debug)]
+pub struct Part<'a> {
+    /// The name by which origins and errors refer to the part.
+    pub name: &'a str,
+    /// The files. Among themselves, they are merged as a supervisor merges them.
+    pub files: &'a Files,
+    /// Whether its values replace different earlier ones, instead of conflicting with them.
+    pub overrides: bool,
+}
+
+/// The place where something was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The name of the configuration or part.
+    pub source: Arc<str>,
+    /// The name of the file in it, which may be empty.
+    pub file: Arc<str>,
+    /// The line, starting at 1.
+    pub line: usize,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} in {}", Place { file: self.file.to_string(), line: self.line }, self.source)
+    }
+}
+
+/// The reason why parts cannot be merged. It never contains a value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MergeError {
+    /// Two sources give different values to one setting, and the later one does not override.
+    #[error("{path} has one value on {earlier} and another on {later}")]
+    Conflict {
+        /// The setting in the collector's notation, such as `exporters::otlp::endpoint`.
+        path: String,
+        /// The place of the earlier value.
+        earlier: Origin,
+        /// The place of the later value.
+        later: Origin,
+    },
+    /// A file is not YAML, has a syntax error or too many aliases, or is a resource for the operator's bridge.
+    #[error("{0} is not a collector's YAML, so it cannot be merged")]
+    Unreadable(Origin),
+    /// There are more than [`PARTS_MAX`] parts.
+    #[error("there are more than {PARTS_MAX} parts")]
+    TooMany,
+    /// The result exceeds the size of a version, or the limits of YAML for nesting and keys.
+    #[error("the merged file exceeds {BODY_BYTES_MAX} bytes, or has too deep a nesting or too long a key")]
+    TooLarge,
+}
+
+/// The result of [`merge`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Merged {
+    /// One YAML file, named like the configuration's last; or the configuration's own files if there are no parts.
+    pub files: Files,
+    configuration: Arc<str>,
+    /// The origin of each line of the merged file. It is empty if there are no parts.
+    origins: Vec<Origin>,
+}
+
+impl Merged {
+    /// Returns where a line of [`Self::files`] was written. Filling in values keeps the numbers of all lines.
+    #[must_use]
+    pub fn origin(&self, place: &Place) -> Origin {
+        let merged = self.origins.get(place.line.saturating_sub(1)).or(self.origins.last()).cloned();
+        let own = || Origin { source: Arc::clone(&self.configuration), file: (*place.file).into(), line: place.line };
+        merged.unwrap_or_else(own)
+    }
+}
+
+/// Merges the `files` of the configuration `name` and its parts, in this order. Takes time in proportion to their size.
+///
+/// # Errors
+/// Returns the first conflict or unreadable file, or the limit that is exceeded. Without parts, it never fails.
+pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, MergeError> {
+    if parts.is_empty() {
+        return Ok(Merged { files: files.clone(), configuration: name.into(), origins: Vec::new() });
+    } else if parts.len() > PARTS_MAX {
+        return Err(MergeError::TooMany);
+    }
+    let mut names = FileNames::default();
+    let mut root = names.read(name, files)?;
+    for part in parts {
+        let later = names.read(part.name, part.files)?;
+        combine::combine(&mut root, later, part.overrides).map_err(|conflict| MergeError::Conflict {
+            path: conflict.path,
+            earlier: names.origin(conflict.earlier),
+            later: names.origin(conflict.later),
+        })?;
+    }
+    let (text, lines) = write::write(&root).ok_or(MergeError::TooLarge)?;
+    yaml::read(text.as_bytes()).map_err(|_| MergeError::TooLarge)?;
+    let last = files.iter().max_by_key(|file| check::merge_order(&file.name));
+    let file_name = last.map(|file| file.name.clone()).unwrap_or_default();
+    let file = File { name: file_name, content_type: "text/yaml".to_owned(), body: text.into() };
+    let files = Files::new(vec![file]).map_err(|_| MergeError::TooLarge)?;
+    Ok(Merged { files, configuration: name.into(), origins: lines.into_iter().map(|at| names.origin(at)).collect() })
+}
+
+/// The source and the name of each file that has been read, by the index that positions hold.
+#[derive(Default)]
+struct FileNames(Vec<(Arc<str>, Arc<str>)>);
+
+impl FileNames {
+    /// Returns the tree of one configuration or part.
+    fn read(&mut self, source: &str, files: &Files) -> Result<YamlNode, MergeError> {
+        let first = self.0.len();
+        self.0.extend(files.iter().map(|file| (source.into(), (*file.name).into())));
+        let mut roots = Vec::new();
+        for (index, file) in (first..).zip(files) {
+            let unreadable = |line| MergeError::Unreadable(self.origin(SourceRange::point(index, line, 1)));
+            let root = files::tree(file, index).map_err(unreadable)?;
+            if bridge::is_resource(&root) {
+                return Err(unreadable(1));
+            }
+            roots.push((&*file.name, root));
+        }
+        Ok(check::merge_trees(roots))
+    }
+
+    fn origin(&self, at: SourceRange) -> Origin {
+        let (source, file) = self.0.get(at.file).cloned().unwrap_or_default();
+        Origin { source, file, line: at.line }
+    }
+}
+
+/// Returns the position of a setting: that of its key, unless a later file has replaced the value.
+fn position(key: &YamlNode, value: &YamlNode) -> SourceRange {
+    if value.location.file == key.location.file || !value.entries().is_empty() { key.location } else { value.location }
+}

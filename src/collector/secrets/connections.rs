@@ -1,0 +1,141 @@
+//! Reads from a component's settings to which hosts it connects, and whether it verifies them with TLS.
+//!
+//! The rules go by the names of settings, and refuse whatever they cannot confirm.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::holders::{Component, is_encoded};
+use crate::check::walk;
+use crate::references::{self, PREFIX, ValueKind};
+use crate::template::Place;
+use crate::tree::{SourceRange, YamlNode};
+
+/// The last words of the settings that hold an address, in the singular.
+const ADDRESS_WORDS: [&str; 14] = [
+    "addr", "address", "broker", "domain", "dsn", "endpoint", "host", "hostname", "node", "server", "site", "target",
+    "uri", "url",
+];
+/// The settings that name a host without deciding whether the connection has TLS.
+const NAME_KEYS: [&str; 5] = ["authority", "proxy", "proxy_url", "server_name", "server_name_override"];
+/// The endings of the settings with which a component finds addresses while it runs.
+const DISCOVERY_ENDINGS: [&str; 6] =
+    ["_sd_configs", "aws_cloud_map", "k8s", "relabel_configs", "scrape_config_files", "watch_observers"];
+/// The last words of the settings that are never a map, so that a reference in their place cannot add an address.
+const SCALAR_WORDS: [&str; 10] =
+    ["compression", "file", "id", "key", "password", "pem", "secret", "timeout", "token", "username"];
+/// The exporters that use TLS for an address without a scheme, unless that is switched off.
+const GRPC_EXPORTERS: [&str; 5] = ["load_balancing", "loadbalancing", "otelarrow", "otlp", "otlp_grpc"];
+
+/// An address whose host and port are written out.
+static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?x) ^ (?: dns:/// | (?<scheme> [a-z0-9]+ ) :// )?
+        (?<address> (?<host> [a-z0-9._-]+ | \[ [0-9a-f:.]+ \] ) (?: : [0-9]+ )? ) (?<path> [/?] .* )? $";
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
+/// The reason why a component may not hold a secret that has `hosts`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HostProblem {
+    /// An endpoint or proxy has this host, which is not allowed.
+    #[error("{0} is not one of the secret's hosts")]
+    OtherHost(String),
+    /// A reference or a discovery may decide where the component connects.
+    #[error("this setting may decide where it connects, and is not written out")]
+    NotWrittenOut,
+    /// A connection has no TLS, or does not verify the server.
+    #[error("it does not verify its server with TLS: use https, or set tls::insecure to false")]
+    Unverified,
+    /// The component states no endpoint, so it passes the secret on or connects to a default.
+    #[error("it names no endpoint")]
+    NoEndpoint,
+}
+
+/// The connections of one component.
+#[derive(Debug, Default)]
+pub(super) struct Connections {
+    /// The host of each endpoint and proxy, the same with its port if it has one, and the line.
+    hosts: Vec<(String, String, Place)>,
+    /// The first problem that no list of hosts solves.
+    flaw: Option<(Place, HostProblem)>,
+    /// The labels in endpoints and proxies.
+    pub(super) labels: Vec<(String, Place)>,
+}
+
+impl Connections {
+    pub(super) fn of(component: &Component<'_>, place: &impl Fn(SourceRange) -> Place) -> Self {
+        let type_name = component.id.split('/').next().unwrap_or_default();
+        let asks_for_tls = component.settings.at(&["tls", "insecure"]).is_some_and(is_false);
+        let has_tls = asks_for_tls || (component.section == "exporters" && GRPC_EXPORTERS.contains(&type_name));
+        let (mut found, mut has_endpoint) = (Self::default(), false);
+        walk(component.settings, &mut Vec::new(), &mut |path, node| {
+            let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).map(str::to_ascii_lowercase).collect();
+            let key = path.last().map_or("", String::as_str);
+            let is_header = path.iter().rev().nth(1).is_some_and(|parent| parent == "headers");
+            let is_name = if is_header { key == "host" } else { NAME_KEYS.contains(&key) };
+            let is_endpoint = !is_header && !is_name && ends_with_word(key, &ADDRESS_WORDS);
+            let address = node.text().filter(|text| (is_name || is_endpoint) && !text.is_empty() && !node.is_null());
+            let flaw = match address {
+                _ if is_encoded(node) => Some(HostProblem::NotWrittenOut),
+                Some(address) => found.add(address, place(node.location), is_endpoint.then_some(has_tls)),
+                None => flaw_of_setting(key, node).filter(|_| !is_header),
+            };
+            has_endpoint |= is_endpoint && address.is_some();
+            found.flaw = found.flaw.take().or_else(|| flaw.map(|flaw| (place(node.location), flaw)));
+        });
+        let is_authenticator =
+            component.section == "extensions" && (type_name.contains("auth") || type_name == "headers_setter");
+        if component.section == "resource" || !(has_endpoint || is_authenticator) {
+            found.flaw.get_or_insert((place(component.location), HostProblem::NoEndpoint));
+        }
+        found
+    }
+
+    /// Records an address and returns its flaw. `has_tls` tells whether an endpoint without a scheme has TLS, and is
+    /// `None` for a proxy or a name.
+    fn add(&mut self, address: &str, place: Place, has_tls: Option<bool>) -> Option<HostProblem> {
+        let labels = references::scan(address).filter(|it| it.kind == ValueKind::Label);
+        self.labels.extend(labels.map(|it| (it.name.to_owned(), place.clone())));
+        let address = address.to_ascii_lowercase();
+        // Without a scheme, gRPC may take the text before a slash for the name of a resolver.
+        let parts = ADDRESS.captures(&address).filter(|it| it.name("scheme").is_some() || it.name("path").is_none());
+        let Some(parts) = parts else { return Some(HostProblem::NotWrittenOut) };
+        self.hosts.push((parts["host"].to_owned(), parts["address"].to_owned(), place));
+        let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| ["https", "wss"].contains(&scheme.as_str()));
+        (!is_verified).then_some(HostProblem::Unverified)
+    }
+
+    /// Returns the first reason why the component may not hold a secret that has these hosts.
+    pub(super) fn problem(&self, allowed: &[impl AsRef<str>]) -> Option<(Place, HostProblem)> {
+        let is_allowed = |text: &str| allowed.iter().any(|it| it.as_ref().eq_ignore_ascii_case(text));
+        let other = self.hosts.iter().find(|(host, address, _)| !is_allowed(host) && !is_allowed(address));
+        let other = other.map(|(_, address, place)| (place.clone(), HostProblem::OtherHost(address.clone())));
+        other.or_else(|| self.flaw.clone())
+    }
+}
+
+/// Judges a setting that is not an address.
+fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
+    let may_be_map = node.text().is_some_and(|text| text.starts_with("${") && !text.starts_with(PREFIX));
+    if node.is_null() {
+        None
+    } else if key.contains("insecure") || key.contains("skip_verify") {
+        (!is_false(node)).then_some(HostProblem::Unverified)
+    } else {
+        let discovers = DISCOVERY_ENDINGS.iter().any(|ending| key.ends_with(ending));
+        let is_open_choice = key == "authenticator" && node.text().is_some_and(|text| text.contains("${"));
+        let is_unknown = discovers || is_open_choice || (may_be_map && !ends_with_word(key, &SCALAR_WORDS));
+        is_unknown.then_some(HostProblem::NotWrittenOut)
+    }
+}
+
+fn is_false(node: &YamlNode) -> bool {
+    node.text().is_some_and(|text| text.eq_ignore_ascii_case("false"))
+}
+
+/// Returns whether the last word of a key is one of `words`, or its plural.
+fn ends_with_word(key: &str, words: &[&str]) -> bool {
+    let last = key.rsplit('_').next().unwrap_or(key);
+    words.iter().any(|word| last.strip_prefix(word).is_some_and(|ending| ["", "s", "es"].contains(&ending)))
+}

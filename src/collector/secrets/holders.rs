@@ -1,0 +1,203 @@
+//! Finds the components that hold a secret, and the settings that decide where they send it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_proto::config::Files;
+
+use super::connections::{Connections, HostProblem};
+use crate::check::{self, walk};
+use crate::references::{self, ValueKind};
+use crate::template::Place;
+use crate::tree::{SourceRange, YamlNode};
+use crate::{bridge, files};
+
+/// Maximum number of pairs of a secret and a component that holds it.
+const USES_MAX: usize = 4096;
+
+/// A secret in one component.
+#[derive(Clone, Debug)]
+pub struct SecretUse {
+    /// The name of the secret.
+    pub secret: String,
+    /// The line of the reference. It is in an extension if the component authenticates with one.
+    pub place: Place,
+    /// The path of the component, such as `exporters::otlp/vendor` or `service::telemetry`.
+    pub component: String,
+    connections: Arc<Connections>,
+}
+
+/// A use of a secret that its `hosts` do not allow.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{component} holds the secret {secret}, but {problem}")]
+pub struct HostError {
+    /// The name of the secret.
+    pub secret: String,
+    /// The path of the component.
+    pub component: String,
+    /// The line of the setting at fault, or of the component if it lacks one.
+    pub place: Place,
+    /// The cause.
+    pub problem: HostProblem,
+}
+
+/// Files in which the secrets cannot be followed, so that no rule about them can be confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the file cannot be read, or its components hold more than {USES_MAX} secrets")]
+pub struct Untraceable {
+    /// The line at which the search ended.
+    pub place: Place,
+}
+
+impl SecretUse {
+    /// Checks that the component connects only to `hosts`, and with verified TLS. A host without a port allows every
+    /// port. An empty list allows everything.
+    ///
+    /// # Errors
+    /// Returns the first setting that could take the secret elsewhere.
+    pub fn check_hosts(&self, hosts: &[impl AsRef<str>]) -> Result<(), HostError> {
+        let Some((place, problem)) = self.connections.problem(hosts).filter(|_| !hosts.is_empty()) else {
+            return Ok(());
+        };
+        Err(HostError { secret: self.secret.clone(), component: self.component.clone(), place, problem })
+    }
+
+    /// Returns the key and the line of each label in the component's endpoints and proxies.
+    #[must_use]
+    pub fn endpoint_labels(&self) -> &[(String, Place)] {
+        &self.connections.labels
+    }
+}
+
+/// Returns each secret with each component that holds it, also through an extension that the component authenticates
+/// with. The files are those of a template whose variables have been filled in.
+///
+/// # Errors
+/// Fails if the files use secrets but a YAML file cannot be read, or if there are too many uses.
+pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
+    if !crate::template::references(files).iter().any(|it| it.kind == ValueKind::Secret) {
+        return Ok(Vec::new());
+    }
+    let names: Vec<_> = files.iter().map(|file| &file.name).collect();
+    let place = |at: SourceRange| Place { file: names[at.file].clone(), line: at.line };
+    let (mut collectors, mut trees) = (Vec::new(), Vec::new());
+    for (index, file) in files.iter().enumerate().filter(|(_, file)| files::is_checked_as_yaml(file)) {
+        let root = files::tree(file, index);
+        let root = root.map_err(|line| Untraceable { place: place(SourceRange::point(index, line, 1)) })?;
+        if bridge::is_resource(&root) { collectors.push(root) } else { trees.push((&*file.name, root)) }
+    }
+    collectors.push(check::merge_trees(trees));
+    let mut uses = Vec::new();
+    for root in &collectors {
+        let mut components = components(root);
+        if let Some(config) = root.at(&["spec", "config"]).filter(|_| bridge::is_resource(root)) {
+            // The other fields of a resource are not components: the operator decides what becomes of them.
+            components.retain(|it| (it.section, &*it.id) != ("spec", "config"));
+            components.iter_mut().for_each(|it| it.section = "resource");
+            components.extend(self::components(config));
+        }
+        follow(&components, &place, &mut uses).map_err(|at| Untraceable { place: place(at) })?;
+    }
+    Ok(uses)
+}
+
+/// An entry of a section, or a whole section that is not a map.
+pub(super) struct Component<'a> {
+    pub(super) section: &'a str,
+    pub(super) id: String,
+    pub(super) location: SourceRange,
+    pub(super) settings: &'a YamlNode,
+}
+
+fn components(root: &YamlNode) -> Vec<Component<'_>> {
+    let mut found = Vec::new();
+    for (key, content) in root.entries() {
+        let section = key.text().unwrap_or_default();
+        let component = |id, key: &YamlNode, settings| Component { section, id, location: key.location, settings };
+        if content.entries().is_empty() {
+            found.push(component(String::new(), key, content));
+        }
+        found.extend(content.entries().iter().map(|(key, settings)| component(id(key), key, settings)));
+    }
+    found
+}
+
+fn id(node: &YamlNode) -> String {
+    node.text().unwrap_or_default().split_whitespace().collect()
+}
+
+/// Adds the uses of secrets in one collector. Returns the position at which there are too many.
+fn follow(
+    components: &[Component<'_>],
+    place: &impl Fn(SourceRange) -> Place,
+    uses: &mut Vec<SecretUse>,
+) -> Result<(), SourceRange> {
+    // The components that authenticate with each extension. Those under `None` may do so with any.
+    let mut users = BTreeMap::<Option<String>, Vec<usize>>::new();
+    for (index, component) in components.iter().enumerate() {
+        authenticators(component).into_iter().for_each(|id| users.entry(id).or_default().push(index));
+    }
+    let mut connections = BTreeMap::new();
+    for (index, component) in components.iter().enumerate() {
+        let secrets = secrets(component.settings);
+        let (mut pending, mut holders) = (Vec::from_iter((!secrets.is_empty()).then_some(index)), BTreeSet::new());
+        while let Some(index) = pending.pop() {
+            if !holders.insert(index) {
+                continue;
+            } else if uses.len() + secrets.len() > USES_MAX {
+                return Err(component.location);
+            }
+            let holder = &components[index];
+            if holder.section == "extensions" {
+                pending.extend([Some(holder.id.clone()), None].iter().filter_map(|id| users.get(id)).flatten());
+            }
+            let connections = connections.entry(index).or_insert_with(|| Arc::new(Connections::of(holder, place)));
+            uses.extend(secrets.iter().map(|(secret, at)| SecretUse {
+                secret: (*secret).to_owned(),
+                place: place(*at),
+                component: format!("{}::{}", holder.section, holder.id).trim_end_matches(':').to_owned(),
+                connections: Arc::clone(connections),
+            }));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the secrets in a component's settings, each with its first position.
+fn secrets(settings: &YamlNode) -> BTreeMap<&str, SourceRange> {
+    let mut found = BTreeMap::new();
+    walk(settings, &mut Vec::new(), &mut |_, node| {
+        for secret in references::scan(node.text().unwrap_or_default()).filter(|it| it.kind == ValueKind::Secret) {
+            found.entry(secret.name).or_insert(node.location);
+        }
+    });
+    found
+}
+
+/// Returns the IDs of the extensions with which a component may authenticate; `None` stands for one that is not
+/// written out.
+fn authenticators(component: &Component<'_>) -> BTreeSet<Option<String>> {
+    /// The keys whose value is, or holds, the ID of an authenticator.
+    const KEYS: [&str; 3] = ["additional_auth", "auth", "authenticator"];
+    /// The keys of the maps that can hold `auth`.
+    const PARENTS: [&str; 6] = ["egress", "grpc", "http", "otlp", "protocol", "protocols"];
+    let mut found = BTreeSet::new();
+    walk(component.settings, &mut Vec::new(), &mut |path, node| {
+        let key = path.last().and_then(|key| key.rsplit("::").next());
+        let text = node.text().unwrap_or_default();
+        let can_name_one = key.is_none_or(|key| KEYS.contains(&key) || PARENTS.contains(&key));
+        let is_hidden =
+            (can_name_one && text.contains("${")) || (text.starts_with("${") && text.contains("authenticator"));
+        if is_hidden || is_encoded(node) {
+            found.insert(None);
+        } else if key.is_some_and(|key| KEYS.contains(&key)) {
+            found.insert(Some(id(node)));
+        }
+    });
+    found
+}
+
+/// Returns whether a scalar, or a key of a map, is written in Base64.
+pub(super) fn is_encoded(node: &YamlNode) -> bool {
+    node.entries().iter().map(|(key, _)| key).chain([node]).any(|it| it.tag == Some("binary"))
+}

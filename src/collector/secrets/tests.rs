@@ -1,0 +1,104 @@
+//! Tests of the components that hold a secret, and of the variables that are one.
+
+use ampora_proto::config::{File, Files};
+
+use super::{HostProblem, SecretUse, plain_secret_variables, uses};
+
+/// Returns the uses in a file in which `@` stands for the secret `s`.
+fn uses_in(text: &str) -> Vec<SecretUse> {
+    let file = File { body: text.replace("'@'", "'${ampora:secret.s}'").into(), ..File::default() };
+    uses(&Files::new(vec![file]).unwrap()).unwrap()
+}
+
+fn problem(text: &str) -> Option<HostProblem> {
+    let uses = uses_in(text);
+    assert!(!uses.is_empty() && uses.iter().all(|it| it.check_hosts(&[""; 0]).is_ok()), "{text}");
+    uses.iter().find_map(|it| it.check_hosts(&["a.example", "b.example:443"]).err()).map(|error| error.problem)
+}
+
+#[test]
+fn every_endpoint_and_proxy_must_be_an_allowed_host_with_verified_tls() {
+    use HostProblem::{NoEndpoint, NotWrittenOut, Unverified};
+    let other = |host: &str| Some(HostProblem::OtherHost(host.to_owned()));
+    for (settings, expected) in [
+        ("endpoint: 'https://A.example:1/${ampora:label.x}', tls: {insecure: false, ca_file: '${env:CA}'}", None),
+        ("endpoint: 'dns:///b.example:443', proxy_url: 'http://a.example'", None),
+        ("endpoint: b.example:444", other("b.example:444")),
+        ("endpoint: a.example, logs_endpoint: 'https://a.example.net'", other("a.example.net")),
+        ("endpoint: a.example, proxy_url: 'https://c.example'", other("c.example")),
+        ("brokers: [a.example, c.example]", other("c.example")),
+        ("endpoint: 'http://a.example'", Some(Unverified)),
+        ("endpoint: a.example, tls::insecure: true", Some(Unverified)),
+        ("endpoint: a.example, tls: {insecure_skip_verify: '${ampora:label.x}'}", Some(Unverified)),
+        ("endpoint: 'https://a.example${env:X}'", Some(NotWrittenOut)),
+        ("endpoint: 'https://a.example@c.example'", Some(NotWrittenOut)),
+        ("endpoint: 'dns://c.example/a.example'", other("c.example")),
+        ("endpoint: a.example, tls: '${file:tls.yaml}'", Some(NotWrittenOut)),
+        ("endpoint: a.example, resolver: {k8s: {service: c}}", Some(NotWrittenOut)),
+        ("timeout: 1s", Some(NoEndpoint)),
+    ] {
+        assert_eq!(
+            problem(&format!("exporters: {{otlp: {{headers: {{a: '@'}}, {settings}}}}}")),
+            expected,
+            "{settings}"
+        );
+    }
+    assert_eq!(problem("exporters: {kafka: {password: '@', brokers: [a.example]}}"), Some(Unverified));
+    assert_eq!(problem("processors: {attributes: {actions: [{value: '@'}]}}"), Some(NoEndpoint));
+    assert_eq!(problem("service: {telemetry: {resource: {a: '@'}}}"), Some(NoEndpoint));
+}
+
+#[test]
+fn a_component_holds_the_secrets_of_its_authenticators() {
+    let text = "\
+extensions:
+  bearertokenauth: {token: '@'}
+  headers_setter: {additional_auth: bearertokenauth}
+exporters:
+  otlp/direct: {endpoint: a.example, auth: {authenticator: bearertokenauth}}
+  otlp/chained:
+    auth::authenticator: headers_setter
+    endpoint: c.example
+  otlp/any: {endpoint: '${ampora:label.zone}.a.example', auth: {authenticator: '${env:A}'}}
+  otlp/none: {endpoint: '${ampora:label.other}'}
+";
+    let describe = |it: &SecretUse| {
+        let refused_at = it.check_hosts(&["a.example"]).err().map(|error| error.place.line);
+        let labels: Vec<_> = it.endpoint_labels().iter().map(|(key, place)| (key, place.line)).collect();
+        format!("{} {} {} {refused_at:?} {labels:?}", it.component, it.secret, it.place.line)
+    };
+    let mut found: Vec<_> = uses_in(text).iter().map(describe).collect();
+    found.sort();
+    let expected = [
+        "exporters::otlp/any s 2 Some(9) [(\"zone\", 9)]",
+        "exporters::otlp/chained s 2 Some(8) []",
+        "exporters::otlp/direct s 2 None []",
+        "extensions::bearertokenauth s 2 None []",
+        "extensions::headers_setter s 2 None []",
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn the_collector_in_a_resource_follows_the_same_rules() {
+    let resource = |spec| format!("apiVersion: opentelemetry.io/v1beta1\nkind: OpenTelemetryCollector\nspec: {spec}");
+    assert_eq!(problem(&resource("{config: {exporters: {otlp: {endpoint: a.example, key: '@'}}}}")), None);
+    assert_eq!(problem(&resource("{env: [{value: '@', url: 'https://a.example'}]}")), Some(HostProblem::NoEndpoint));
+}
+
+#[test]
+fn a_variable_is_a_plain_secret_if_it_is_used_as_one_and_holds_no_reference() {
+    let body = "password: ${ampora:db}\ntoken: ${ampora:env}\nsecret: ${ampora:outer}\nsite: ${ampora:site}\n\
+                    headers:\n  tenant: ${ampora:site}\n  team: ${ampora:random}\n";
+    let files = Files::new(vec![File { name: String::new(), content_type: String::new(), body: body.into() }]);
+    let values = [
+        ("db", "#hunter22"),
+        ("env", "${env:TOKEN}"),
+        ("inner", "hunter22"),
+        ("outer", "${ampora:inner}"),
+        ("random", "4f9a1c7e0b3d5a2f8c6e1d9b"),
+        ("site", "oslo"),
+    ];
+    let names = plain_secret_variables(&files.unwrap(), &values.map(|(k, v)| (k.into(), v.into())).into());
+    assert_eq!(names.iter().map(|name| &**name).collect::<Vec<_>>(), ["db", "inner", "random"]);
+}
