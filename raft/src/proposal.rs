@@ -21,6 +21,7 @@ pub use crate::fleet::backups::note_snapshot::SnapshotStep;
 pub use crate::fleet::changes::{Arrival, Assign, Edit, PutGroup, Rendered, RolloutCommand, SetLabels, Start};
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
+pub use crate::fleet::groups::move_overlays::EndedPart;
 pub use crate::fleet::regions::change_region::RegionStep;
 pub use crate::fleet::rollouts::move_rollouts::{RolloutMove, Step};
 use crate::fleet::{Context, Fleet};
@@ -213,6 +214,7 @@ proposals! {
     ChangeRegion(Box<ChangeRegion>) in regions::change_region,
     NoteBackup(NoteBackup) in backups::note_backup,
     StreamLogs(StreamLogs) in agents::stream_logs,
+    MoveOverlays(MoveOverlays) in groups::move_overlays,
 }
 
 impl Proposal {

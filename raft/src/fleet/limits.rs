@@ -108,6 +108,22 @@ pub const VARIABLES_MAX: usize = 64;
 /// The maximum total size of the names and values of a group's variables.
 pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
 
+/// The maximum number of parts of a group, including temporary ones.
+pub const PARTS_MAX: usize = 32;
+
+/// The maximum size of the recipe of a release: the names and selectors of its parts, and the keys of its labels.
+pub const RECIPE_BYTES_MAX: usize = 16 * 1024;
+
+/// The maximum size of a temporary part, with its selector and its variables. Each agent that gets it stores a copy.
+pub const TEMPORARY_PART_BYTES_MAX: usize = 1024;
+
+/// The maximum number of different temporary parts in a group. The same part may be listed with several selectors.
+pub const OVERLAY_PARTS_MAX: usize = 4;
+
+/// The number of offers that could not be rendered which an agent remembers. It exceeds the number of releases between
+/// which an agent can fall back: that of a rollout, the settled one, and its way back.
+pub const UNRENDERABLE_MAX: usize = 4;
+
 /// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 

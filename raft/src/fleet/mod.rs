@@ -103,6 +103,8 @@ struct Derived {
     staged: Index<(u64, ConfigHash)>,
     /// The number of agents that have each release, or have it as their way back. Unused releases are omitted.
     release_users: Lookup<ReleaseId, u32>,
+    /// Agents whose overlay has parts.
+    with_overlay: Index<InstanceUid>,
     /// API tokens by deadline.
     token_expiry: Index<(DeadlineTime, Arc<str>)>,
     /// Enrollment tokens by the hash of their secret.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Course, Health, PipelineSet, ReleaseRef, TelemetryOffer, Trial};
+use super::{Course, Health, PipelineSet, ReleaseRef, TelemetryOffer, Trial, Unrenderable};
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
@@ -28,7 +28,7 @@ pub struct AgentRecord {
     pub health: Option<Health>,
     /// The state of the agent's remote configuration.
     pub config: ConfigState,
-    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 2 KiB.
+    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 8 KiB.
     pub course: Arc<Course>,
     /// SHA-256 of the reported effective configuration.
     pub effective: Option<BodyHash>,
@@ -104,7 +104,7 @@ impl AgentRecord {
 
     /// Returns what a release offers this agent. The agent cannot tell two releases apart whose offers are equal.
     pub fn offer_of(&self, release: &ReleaseRef) -> Offer {
-        Offer { hash: release.hash, telemetry: release.telemetry && self.reports_own_metrics() }
+        Offer { hash: self.hash_of(release), telemetry: release.telemetry && self.reports_own_metrics() }
     }
 
     /// Returns the files with this hash, together with the telemetry that the agent was offered last.
@@ -136,7 +136,12 @@ impl AgentRecord {
 
     /// Returns `true` if the agent [runs](Self::runs) a release, and has not been sent other files since.
     pub fn stays_on(&self, release: &ReleaseRef) -> bool {
-        self.runs(release) && self.config.sent_hash.is_none_or(|sent| sent == release.hash)
+        self.runs(release) && self.config.sent_hash.is_none_or(|sent| sent == self.hash_of(release))
+    }
+
+    /// Returns `true` if the agent's files of a release are the last ones that have failed on it.
+    pub fn has_refused(&self, release: &ReleaseRef) -> bool {
+        self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(release))
     }
 
     /// The stored names of custom capabilities.
@@ -356,6 +361,8 @@ pub struct AgentUpdate {
     /// An offer of own telemetry that was sent to the agent, or `Some(None)` for its withdrawal. If it belongs to a
     /// release, the same update has the release's hash as `sent_hash`, even if the agent had those files already.
     pub sent_telemetry: Option<Option<Arc<TelemetryOffer>>>,
+    /// An offer that the node could not render.
+    pub unrenderable: Option<Arc<Unrenderable>>,
     /// A new effective configuration.
     pub effective: Option<BodyHash>,
     /// The pipelines of `effective`, if they are known and it was reported after `sent_hash` was sent.

@@ -24,7 +24,16 @@ impl Configuration {
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
         let (id, configuration) = (ReleaseId::of(hash, hash, false), Arc::clone(&self.name));
-        ReleaseRef { id, configuration, version: number, template: hash, hash, telemetry: false, synopsis }
+        ReleaseRef {
+            id,
+            configuration,
+            version: number,
+            template: hash,
+            hash,
+            telemetry: false,
+            synopsis,
+            recipe: None,
+        }
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Gate, TelemetryOffer};
-use crate::ids::{ReleaseId, RolloutId};
+use super::{Gate, Overlay, TelemetryOffer, Unrenderable};
+use crate::ids::{ConfigHash, ReleaseId, RolloutId};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,10 @@ pub struct Course {
     pub trial: Option<Trial>,
     /// The last offer of own telemetry that was sent to the agent, unless it has been withdrawn.
     pub telemetry: Option<Arc<TelemetryOffer>>,
+    /// The temporary parts that the agent has, or is being rid of.
+    pub overlay: Option<Arc<Overlay>>,
+    /// The latest offers that could not be rendered, at most [`crate::fleet::limits::UNRENDERABLE_MAX`].
+    pub unrenderable: Box<[Unrenderable]>,
 }
 
 /// An attempt to move an agent to a release.
@@ -70,6 +74,8 @@ pub struct BadHealth {
 pub struct Failure {
     /// [`Gate::Failed`] or [`Gate::Unhealthy`].
     pub gate: Gate,
+    /// The hash of the offer that failed.
+    pub hash: ConfigHash,
     /// Fleet time at which the failure was recorded.
     pub at: FleetTime,
     /// The agent's error, at most 512 bytes.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{ReleaseRef, StagedPlan, Variables};
+use super::{ReleaseRef, StagedPlan, TemporaryPart, Variables};
 use crate::ids::{ReleaseId, RolloutId};
 use crate::selector::Selector;
 
@@ -34,6 +34,8 @@ pub struct Group {
     /// The release that an operator assigned last, even if it is in quarantine. With `None` the members are offered
     /// nothing, even if groups of lower priority match.
     pub assigned: Option<ReleaseRef>,
+    /// The parts that have an end time. The other parts belong to the assigned release.
+    pub temporary: Vec<Arc<TemporaryPart>>,
     /// The release for members that no rollout has reached; `None` until a release has settled.
     pub settled: Option<ReleaseRef>,
     /// The release that was settled before. A revert returns to it, and clears it.

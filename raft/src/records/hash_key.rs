@@ -32,6 +32,12 @@ impl HashKey {
         key.keyed(Sha256::new().chain_update(agent.as_bytes()).chain_update(enrollment).finalize().into())
     }
 
+    /// Returns the key for the hashes of offers that depend on labels. No hash that is shown is made with it alone.
+    #[must_use]
+    pub fn for_offers(&self) -> Self {
+        Self(Sha256::new().chain_update(self.0).chain_update("offers").finalize().into())
+    }
+
     /// Both inputs have a fixed length, so this needs none of HMAC's protection against length extension.
     fn keyed(&self, digest: [u8; 32]) -> [u8; 32] {
         Sha256::new().chain_update(self.0).chain_update(digest).finalize().into()

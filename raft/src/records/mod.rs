@@ -28,6 +28,7 @@ mod log_progress;
 mod member_note;
 mod node;
 mod peer;
+mod recipe;
 mod region;
 mod release;
 mod rollout;
@@ -65,6 +66,7 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
+pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables};
 pub use rollout::{

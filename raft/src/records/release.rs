@@ -1,13 +1,15 @@
 //! Releases: everything that decides what a group runs, and the releases that a group must not get.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{Gate, Synopsis};
+use super::{ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
 use crate::ids::{ConfigHash, ReleaseId};
 
 /// Part of a supervisor's error when its collector has exited.
@@ -19,18 +21,18 @@ const QUOTED_BYTES_MAX: usize = 160;
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A version with the values of its variables, and with or without telemetry. Any node can render the files from it;
-/// they are not stored.
+/// A version with its parts and the values of their variables, and with or without telemetry. Any node can render the
+/// files from it; they are not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     /// The identity, with the name under which the release was last assigned.
     pub reference: ReleaseRef,
-    /// The variables that the version uses.
+    /// The variables that the version and its parts use.
     pub variables: Variables,
 }
 
 /// Names a release, and holds the facts about it that decisions need. It contains no secret.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseRef {
     /// The identity. Versions with equal files have the same one, whatever their names and numbers.
     pub id: ReleaseId,
@@ -40,12 +42,21 @@ pub struct ReleaseRef {
     pub version: u32,
     /// The hash of the stored files.
     pub template: ConfigHash,
-    /// The hash of the files with their variables replaced, as offered to agents.
+    /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the release under
+    /// [`super::AgentRecord::hash_of`].
     pub hash: ConfigHash,
     /// Whether agents are asked for their own metrics.
     pub telemetry: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
+    /// The parts and labels; `None` if the release has neither.
+    pub recipe: Option<Arc<Recipe>>,
+}
+
+impl Hash for ReleaseRef {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.id.hash(state);
+    }
 }
 
 impl ReleaseId {
@@ -59,10 +70,46 @@ impl ReleaseId {
 }
 
 impl ReleaseRef {
-    /// Returns the release of the same version whose rendered files have this hash.
+    /// Returns the release of the same version that has these files and parts. `key` is that of the cluster.
     #[must_use]
-    pub fn rendered_to(self, hash: ConfigHash) -> Self {
-        Self { id: ReleaseId::of(self.template, hash, self.telemetry), hash, ..self }
+    pub fn made_of(mut self, base: Source, parts: Vec<Part>, key: HashKey) -> Self {
+        if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
+            self.synopsis.kind = ConfigKind::Collector;
+        }
+        let (hash, recipe) = if base.is_fixed() && parts.is_empty() {
+            (base.hash, None)
+        } else {
+            let recipe = Recipe { key: key.for_offers(), base, parts };
+            (recipe.hash(), Some(Arc::new(recipe)))
+        };
+        Self { id: ReleaseId::of(self.template, hash, self.telemetry), hash, recipe, ..self }
+    }
+
+    /// Returns the files of the configuration.
+    pub fn base(&self) -> Cow<'_, Source> {
+        let fixed = || Cow::Owned(Source::fixed(self.template, self.hash));
+        self.recipe.as_ref().map_or_else(fixed, |recipe| Cow::Borrowed(&recipe.base))
+    }
+
+    /// Returns the parts, in the order in which they are merged.
+    pub fn parts(&self) -> &[Part] {
+        self.recipe.as_ref().map_or(&[], |recipe| &recipe.parts)
+    }
+
+    /// Returns the name, the number and the hash of the stored files of each version: the configuration, then the parts.
+    pub fn versions(&self) -> impl Iterator<Item = (&Arc<str>, u32, ConfigHash)> {
+        let parts = self.parts().iter().map(|part| (&part.configuration, part.version, part.source.template));
+        [(&self.configuration, self.version, self.template)].into_iter().chain(parts)
+    }
+
+    /// Returns `true` if the configuration or a part is this version.
+    pub fn uses(&self, configuration: &str, version: u32) -> bool {
+        self.versions().any(|(name, number, _)| **name == *configuration && number == version)
+    }
+
+    /// Returns `true` if both releases are made of the same stored files, whatever their values and selectors.
+    pub fn has_files_of(&self, other: &Self) -> bool {
+        self.versions().map(|(.., template)| template).eq(other.versions().map(|(.., template)| template))
     }
 
     /// Returns the release that has the same files, with or without telemetry.

@@ -32,6 +32,16 @@ impl Key {
     }
 }
 
+impl AgentRecord {
+    /// The value of a label, in the same form as [`Key::value`]. A server label takes precedence over a reported one.
+    pub fn label(&self, key: &str) -> Option<Option<&str>> {
+        match server_label(key, self) {
+            None => reported_label(key, self),
+            found => Some(found),
+        }
+    }
+}
+
 pub(super) fn matches(expr: &Expr, agent: &AgentRecord) -> bool {
     evaluate(expr, &|term| evaluate_term(term, agent)) == Some(true)
 }
@@ -110,10 +120,7 @@ pub(crate) fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a 
             // Empty fields count as absent.
             Some(Some(&**text).filter(|text| !text.is_empty()))
         }
-        Key::Label(key) => match server_label(key, agent) {
-            None => reported_label(key, agent),
-            found => Some(found),
-        },
+        Key::Label(key) => agent.label(key),
         Key::Reported(key) => reported_label(key, agent),
         Key::Server(key) => Some(server_label(key, agent)),
     }

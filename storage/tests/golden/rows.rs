@@ -94,6 +94,7 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
         variables: rollouts::variables(),
         assigned: release(3),
+        temporary: vec![rollouts::temporary_part()],
         settled: release(2),
         previous: release(1),
         withdrawn: Some(ReleaseId([4; 16])),

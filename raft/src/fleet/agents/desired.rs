@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::fleet::Fleet;
 use crate::ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 use crate::mutants::{self, Mutant};
-use crate::records::{Admission, AgentKind, AgentRecord, Group, ReleaseRef, Rollout, RolloutState, Trial};
+use crate::records::{Admission, AgentKind, AgentRecord, Failure, Group, ReleaseRef, Rollout, RolloutState, Trial};
 
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
 const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
@@ -75,10 +75,11 @@ impl Fleet {
                 way_back.map_or((Some(release), basis), |way_back| (Some(way_back), Basis::Kept))
             }
             None => {
-                // An agent that no group gives anything is left alone, unless it must give a release up.
+                // An agent that no group gives anything is left alone, unless it must give up a release or temporary parts.
                 let is_managed =
                     group.as_deref().and_then(|it| it.assigned.as_ref()).is_some_and(|it| agent.can_run(it));
-                let must_return = agent.trial().is_some_and(|trial| self.is_given_up(trial));
+                let must_return =
+                    agent.trial().is_some_and(|trial| self.is_given_up(trial)) || agent.course.overlay.is_some();
                 (self.kept_release(agent).filter(|_| is_managed || must_return), Basis::Kept)
             }
         };
@@ -113,16 +114,18 @@ impl Fleet {
         Some((admitted_release(self, group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
     }
 
-    /// Returns `true` if the release has failed on the agent. Only a new rollout tries again.
+    /// Returns `true` if the release has failed on the agent. A new rollout tries again, and so do new labels that
+    /// change the agent's files of a settled release.
     fn has_failed_with(&self, agent: &AgentRecord, release: &ReleaseRef, basis: Basis) -> bool {
         agent.trial().is_some_and(|trial| {
             let is_retried = matches!(basis, Basis::Rollout(id) if trial.rollout != Some(id));
             let has_failed = if trial.release == release.id {
-                trial.failure.is_some()
+                let has_other_files = |it: &Failure| release.recipe.is_some() && it.hash != agent.hash_of(release);
+                trial.failure.as_deref().is_some_and(|failure| basis != Basis::Settled || !has_other_files(failure))
             } else {
                 // The agent skipped the release before this trial, and must not get it on the way back.
                 let was_skipped = ![trial.way_back, agent.course.release].contains(&Some(release.id));
-                was_skipped && agent.config.failed_hash == Some(release.hash) && self.is_given_up(trial)
+                was_skipped && agent.has_refused(release) && self.is_given_up(trial)
             };
             has_failed && !is_retried
         })

@@ -11,9 +11,11 @@ use super::desired::Basis;
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
+use crate::fleet::limits::{GROUPS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, ReleaseRef, Trial};
+use crate::records::{
+    Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, ReleaseRef, Trial, Unrenderable,
+};
 use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
@@ -72,8 +74,25 @@ impl Fleet {
         {
             trial.bad_health.expects_restart = true;
         }
+        if let Some(unrenderable) = &update.unrenderable {
+            self.note_unrenderable(agent, unrenderable);
+        }
+        if agent.course.overlay.is_some() && (update.config.is_some() || update.sent_hash.is_some()) {
+            self.follow_overlay(agent);
+        }
         if let Some(trial) = self.judge(now, update, agent, was_unhealthy) {
             Arc::make_mut(&mut agent.course).trial = Some(trial);
+        }
+    }
+
+    /// Records that the node could not render the release that the agent should run. The agent then does not get it.
+    fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
+        let is_current = self.desired(agent).version.is_some_and(|release| agent.hash_of(&release) == new.hash);
+        let reason: Arc<str> = new.reason[..new.reason.floor_char_boundary(TEXT_BYTES_MAX)].into();
+        if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
+            let known = &mut Arc::make_mut(&mut agent.course).unrenderable;
+            let newest_first = [Unrenderable { hash: new.hash, reason }].into_iter().chain(known.iter().cloned());
+            *known = newest_first.take(UNRENDERABLE_MAX).collect();
         }
     }
 
@@ -87,7 +106,7 @@ impl Fleet {
         let expected = [before.config.reported(), before.config.sent_hash];
         let unexpected = agent.config.reported().filter(|hash| !expected.contains(&Some(*hash)));
         let settled = self.group_of(agent).and_then(|group| group.settled.as_ref());
-        let settled = settled.filter(|settled| Some(settled.hash) == unexpected).map(|settled| settled.id);
+        let settled = settled.filter(|settled| Some(agent.hash_of(settled)) == unexpected).map(|settled| settled.id);
         let course = Arc::make_mut(&mut agent.course);
         course.is_unverified = false;
         if unexpected.is_some() {
@@ -95,8 +114,8 @@ impl Fleet {
             course.is_native &= settled.is_some();
         }
         let latest = self.group_of(agent).and_then(|group| self.rollout(group.rollout?));
-        let reached_by =
-            latest.filter(|it| settled.is_none() && it.settled_at.is_none() && Some(it.to.hash) == unexpected);
+        let reached_by = latest
+            .filter(|it| settled.is_none() && it.settled_at.is_none() && Some(agent.hash_of(&it.to)) == unexpected);
         if let Some(rollout) = reached_by {
             let way_back = self.way_back_of(before).or(rollout.from.as_ref().map(|from| from.id));
             Arc::make_mut(&mut agent.course).release = way_back;
@@ -114,7 +133,7 @@ impl Fleet {
         was_sent: bool,
     ) -> Option<(ReleaseId, Basis)> {
         let current = agent.course.release.and_then(|id| self.releases.get(&id));
-        if !was_sent && current.is_some_and(|current| current.reference.hash == hash) {
+        if !was_sent && current.is_some_and(|current| agent.hash_of(&current.reference) == hash) {
             return None;
         }
         // The offer was made before the agent answered it.
@@ -122,7 +141,7 @@ impl Fleet {
         let desired = self.desired(&unanswered);
         // An answer names only the files.
         let is_meant = |release: &ReleaseRef| {
-            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { release.hash == hash }
+            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { agent.hash_of(release) == hash }
         };
         if let Some(release) = desired.version.filter(is_meant) {
             return Some((release.id, desired.basis));
@@ -157,7 +176,11 @@ impl Fleet {
             Basis::Settled => !has_it && !is_return,
             Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
         };
-        let way_back = self.way_back_of(agent).filter(|way_back| *way_back != release);
+        // The agent was not offered the releases that changed nothing for it, but it has run them.
+        let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
+        let skipped = from.filter(|from| agent.course.release.is_some_and(|id| id != from.id) && agent.runs(from));
+        let way_back = skipped.filter(|from| from.id != release).map(|from| from.id);
+        let way_back = way_back.or_else(|| self.way_back_of(agent)).filter(|way_back| *way_back != release);
         let way_back = way_back.or(trial.and_then(|trial| trial.way_back).filter(|_| has_it));
         let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
         let course = Arc::make_mut(&mut agent.course);
@@ -215,7 +238,7 @@ impl Fleet {
             return None;
         }
         let release = &self.releases.get(&stored.release)?.reference;
-        let (hash, mut trial) = (release.hash, stored.clone());
+        let (hash, mut trial) = (agent.hash_of(release), stored.clone());
         let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
         trial.confirmed_at = trial.confirmed_at.or(is_confirmed.then_some(now));
         if is_confirmed && !is_unhealthy {
@@ -229,9 +252,9 @@ impl Fleet {
         if has_failed && config.reported() == Some(hash) && config.error.contains(APPLY_TIMEOUT) {
             trial.timed_out_at = trial.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {
-            fail(&mut trial, agent, Gate::Failed, now);
+            fail(&mut trial, agent, hash, Gate::Failed, now);
         } else if is_watched && trial.bad_health.episodes >= EPISODES_MAX {
-            fail(&mut trial, agent, Gate::Unhealthy, now);
+            fail(&mut trial, agent, hash, Gate::Unhealthy, now);
         }
         (trial != *stored).then_some(trial)
     }
@@ -273,6 +296,8 @@ impl Fleet {
         let may_change_desired = agent.description != before.description
             || has_failed(&agent) != has_failed(before)
             || agent.course.is_unverified != before.course.is_unverified
+            || agent.course.overlay != before.course.overlay
+            || agent.course.unrenderable != before.course.unrenderable
             || agent.course.release != before.course.release;
         cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
         self.put_agent(cx, agent);
@@ -289,7 +314,9 @@ impl Fleet {
         };
         let due = trial.fails_at(self.rollout_rules().unhealthy_limit_ms()).filter(|(at, _)| *at <= cx.fleet_time);
         if let Some((_, gate)) = due {
-            fail(trial, &before, gate, cx.fleet_time);
+            let release = self.releases.get(&trial.release);
+            let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
+            fail(trial, &before, hash, gate, cx.fleet_time);
             self.put_followed_agent(cx, &before, agent);
         }
     }
@@ -338,10 +365,10 @@ fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy
 }
 
 /// Records a failure with the most specific error that the agent has reported, unless the trial has one already.
-fn fail(trial: &mut Trial, agent: &AgentRecord, gate: Gate, now: FleetTime) {
+fn fail(trial: &mut Trial, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
     let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
     let health = agent.health.iter().filter(|health| !health.healthy);
     let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
     let message = texts.find(|text| !text.is_empty()).cloned().unwrap_or_else(|| gate.as_str().into());
-    trial.failure.get_or_insert_with(|| Box::new(Failure { gate, at: now, message }));
+    trial.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
 }

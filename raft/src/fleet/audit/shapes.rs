@@ -7,15 +7,15 @@ use std::sync::Arc;
 use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, ReleaseRef, Role, Selection, StageScope, StagedPlan,
-    Target, Token, Version,
+    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, Selection, StageScope,
+    StagedPlan, Target, TemporaryPart, Token, Version,
 };
 
 impl From<&Group> for Json {
     fn from(group: &Group) -> Self {
         let [next, settled] = [group.next(), group.settled.as_ref()].map(Self::or_null);
         let assignment = group.assigned.as_ref().map(|_| Self::object([("next", next), ("settled", settled)]));
-        Self::object([
+        let object = Self::object([
             ("addresses", Self::List(group.addresses.iter().map(Self::from).collect())),
             ("assignment", Self::or_null(assignment)),
             ("plan", Self::or_null(group.plan.as_deref())),
@@ -24,11 +24,35 @@ impl From<&Group> for Json {
             ("revision", Self::from(group.revision)),
             ("selector", Self::from(&group.selector.source)),
             ("telemetry", Self::from(group.telemetry)),
-        ])
+        ]);
+        object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))
+    }
+}
+
+/// Returns a part as `NAME@VERSION`. The hash of its release stands for the rest.
+fn part_name(part: &Part) -> Json {
+    Json::text(format_args!("{}@{}", part.configuration, part.version))
+}
+
+impl From<&TemporaryPart> for Json {
+    fn from(TemporaryPart { part, until, .. }: &TemporaryPart) -> Self {
+        let selector = Self::or_null(part.selector.as_ref().map(|selector| &selector.source));
+        Self::object([("part", part_name(part)), ("selector", selector), ("until_ms", Self::from(*until))])
     }
 }
 
 impl Json {
+    /// Adds a list to an object, unless the list is empty.
+    fn with_list(mut self, name: &'static str, items: impl Iterator<Item = Self>) -> Self {
+        let items: Vec<_> = items.collect();
+        if let Self::Object(fields) = &mut self
+            && !items.is_empty()
+        {
+            fields.insert(name, Self::List(items));
+        }
+        self
+    }
+
     /// Labels given by operators, each as `key=value`.
     pub(crate) fn labels(labels: &[(Arc<str>, Arc<str>)]) -> Self {
         let labels = labels.iter();
@@ -64,6 +88,7 @@ impl From<&ReleaseRef> for Json {
             ("hash", Self::text(version.hash)),
             ("version", Self::from(version.version)),
         ])
+        .with_list("parts", version.parts().iter().map(part_name))
     }
 }
 

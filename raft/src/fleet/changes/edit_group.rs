@@ -59,6 +59,10 @@ impl Fleet {
             }
             assign(&mut group, release);
         }
+        if let Some(temporary) = &put.temporary {
+            self.check_temporary(temporary, group.assigned.as_ref())?;
+            group.temporary.clone_from(temporary);
+        }
         if let Some(start) = &put.start {
             intent.cause = Cause::Started(start.plan.clone());
             group.withdrawn = None;
@@ -92,8 +96,7 @@ impl Fleet {
                 let found = self.find_version(configuration, *version)?;
                 match rendered {
                     None => (found, Variables::new()),
-                    Some(it) if it.template == found.template => (found.rendered_to(it.hash), it.variables.clone()),
-                    Some(_) => return Err(Rejection::ChangeOutdated),
+                    Some(rendered) => (self.rendered_release(found, rendered)?, rendered.variables.clone()),
                 }
             }
         };
@@ -143,10 +146,7 @@ impl Fleet {
         let target = if is_blocked && leads_to(group.settled.as_ref()) {
             group.settled.clone()
         } else {
-            let exists = |it: &ReleaseRef| {
-                self.find_version(&it.configuration, Some(it.version)).is_ok_and(|found| found.template == it.template)
-            };
-            let target = named.or_else(|| group.previous.clone().filter(exists));
+            let target = named.or_else(|| group.previous.clone().filter(|previous| self.has_versions_of(previous)));
             let target = target.filter(|target| group.assigned.as_ref().is_none_or(|it| it.id != target.id));
             let target = target.ok_or_else(nothing_to_revert)?;
             if self.quarantine(name, target.id).is_some() {
@@ -252,6 +252,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         telemetry: renamed.is_some_and(|old| old.telemetry),
         addresses: Vec::new(),
         assigned: renamed.and_then(|old| old.assigned.clone()),
+        temporary: renamed.map(|old| old.temporary.clone()).unwrap_or_default(),
         settled: renamed.and_then(|old| old.settled.clone()),
         previous: renamed.and_then(|old| old.previous.clone()),
         withdrawn: renamed.and_then(|old| old.withdrawn),

@@ -97,6 +97,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 variables: None,
                 telemetry: None,
                 addresses: None,
+                temporary: None,
                 ..
             })
     )

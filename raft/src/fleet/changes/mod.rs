@@ -6,6 +6,7 @@
 
 mod edit_group;
 mod invited;
+mod parts;
 mod request;
 mod roll_out;
 mod set_labels;
@@ -146,8 +147,8 @@ impl Fleet {
         let subject = edits.iter().rev().find_map(|edit| match edit {
             Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::Lift { name, .. } => {
                 let group = self.groups.get(name)?;
-                // The variables may be secret, and an outcome outlives its group under an idempotency key.
-                let public = Group { variables: Variables::new(), ..(**group).clone() };
+                // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under an idempotency key.
+                let public = Group { variables: Variables::new(), temporary: Vec::new(), ..(**group).clone() };
                 let created = before.groups.get(name).is_none();
                 Some(Changed { group: Some(Arc::new(public)), created, rollout: group.rollout })
             }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{RolloutCommand, SetLabels};
 use crate::ids::{ConfigHash, ReleaseId, RolloutId};
 use crate::proposal::{CreateVersion, Proposal};
-use crate::records::{ExpectedDrop, Pace, StagedPlan, Variables};
+use crate::records::{ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
 /// Edits that take effect together or not at all.
@@ -100,6 +100,8 @@ pub struct PutGroup {
     pub addresses: Option<Vec<Arc<str>>>,
     /// The change to the assignment.
     pub assign: Assign,
+    /// All temporary parts. The other parts belong to `assign`.
+    pub temporary: Option<Vec<Arc<TemporaryPart>>>,
     /// Set if the operator asks for a rollout. The edit is then rejected unless one starts.
     pub start: Option<Start>,
 }
@@ -118,28 +120,35 @@ pub enum Assign {
         configuration: Arc<str>,
         /// The number; `None` for the newest version.
         version: Option<u32>,
-        /// The result of replacing its variables; `None` if it uses none.
+        /// Its values and parts; `None` if it has neither.
         rendered: Option<Box<Rendered>>,
     },
 }
 
 impl Assign {
-    /// Assigns a version that uses no variables, or that has not been rendered yet.
+    /// Assigns a version without values and parts, or that has not been rendered yet.
     pub fn version(configuration: impl Into<Arc<str>>, version: Option<u32>) -> Self {
         Self::Version { configuration: configuration.into(), version, rendered: None }
     }
 }
 
-/// The result of replacing the variables in the files of a version. `apply` cannot read files, so it checks only that
-/// the proposer rendered the right version.
+/// The result of reading the files of a version and its parts. `apply` cannot read files, so it checks only that the
+/// proposer read the right versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendered {
-    /// The hash of the stored files.
-    pub template: ConfigHash,
-    /// The variables that the files use.
+    /// The files of the version.
+    pub base: Source,
+    /// The parts.
+    pub parts: Vec<Part>,
+    /// The variables that the version and the parts use.
     pub variables: Variables,
-    /// The hash of the rendered files.
-    pub hash: ConfigHash,
+}
+
+impl Rendered {
+    /// Describes a version that uses only variables, and whose stored files `template` are rendered to the files `hash`.
+    pub fn with_variables(template: ConfigHash, variables: Variables, hash: ConfigHash) -> Self {
+        Self { base: Source::fixed(template, hash), parts: Vec::new(), variables }
+    }
 }
 
 /// An operator's request for a rollout.

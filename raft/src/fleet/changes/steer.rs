@@ -103,7 +103,7 @@ impl Fleet {
             self.withdraw(&mut group, rollout.from.clone());
             group.previous.clone_from(&stored.previous);
             // The variables return only if they were all that the rollout was about.
-            if rollout.from.as_ref().is_none_or(|from| from.template != rollout.to.template) {
+            if rollout.from.as_ref().is_none_or(|from| !from.has_files_of(&rollout.to)) {
                 group.variables.clone_from(&stored.variables);
             }
             self.store_edited_group(cx, "rollout.cancel", group);

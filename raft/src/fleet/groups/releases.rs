@@ -8,7 +8,7 @@ use crate::fleet::limits::{RELEASES_MAX, RELEASES_STEP, VARIABLES_BYTES_MAX, VAR
 use crate::fleet::{Derived, Fleet, limit_reached};
 use crate::ids::{ConfigHash, ReleaseId};
 use crate::outcome::Rejection;
-use crate::records::{AgentRecord, Release, ReleaseRef, Variables};
+use crate::records::{AgentRecord, Group, Release, ReleaseRef, Variables};
 
 /// Checks the number and the total size of a group's variables.
 ///
@@ -40,7 +40,25 @@ impl Fleet {
     }
 
     fn has_files(&self, release: &Release) -> bool {
-        self.body(&release.reference.template).is_some_and(|body| body.references > 0)
+        release.reference.versions().all(|(.., template)| self.body(&template).is_some_and(|body| body.references > 0))
+    }
+
+    /// Returns the release that an agent was given last, or the settled one of its group if the agent runs that. An agent
+    /// is not offered a release that changes nothing for it, so the one that it was given can be much older.
+    pub fn release_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
+        let given = agent.course.release?;
+        let group = self.group_of(agent).filter(|group| group.assigned.as_ref().is_none_or(|it| it.id != given));
+        let settled = group.and_then(|group| group.settled.as_ref());
+        Some(settled.filter(|settled| settled.id != given && agent.stays_on(settled)).map_or(given, |it| it.id))
+    }
+
+    /// Returns `true` if every version of a release is still stored under its name and number.
+    pub(in crate::fleet) fn has_versions_of(&self, release: &ReleaseRef) -> bool {
+        release.versions().all(|(name, number, template)| self.has_version(name, number, template))
+    }
+
+    pub(in crate::fleet) fn has_version(&self, name: &Arc<str>, number: u32, template: ConfigHash) -> bool {
+        self.find_version(name, Some(number)).is_ok_and(|found| found.template == template)
     }
 
     /// Returns a version of the configuration `name`, as a release without variables; the newest one if `number` is
@@ -58,16 +76,21 @@ impl Fleet {
         Ok(stored.reference_to(version))
     }
 
-    /// Returns a group that needs the version `release`: it runs the version or is rolling it out, or the version is the
-    /// way back of agents in its open rollout.
+    /// Returns a group that needs the version `release`: it runs the version or is rolling it out, perhaps as a part, or
+    /// the version is the way back of agents in its open rollout.
     pub fn group_needing(&self, version: &ReleaseRef) -> Option<&Arc<str>> {
-        let is_version = |it: &ReleaseRef| it.configuration == version.configuration && it.version == version.version;
+        let is_version = |it: &ReleaseRef| it.uses(&version.configuration, version.version);
+        let is_temporary = |group: &Group| {
+            let mut parts = group.temporary.iter().map(|temporary| &temporary.part);
+            parts.any(|part| part.configuration == version.configuration && part.version == version.version)
+        };
         let mut groups = self.groups.values();
-        let running = groups.find(|group| group.assigned.iter().chain(&group.settled).any(is_version));
+        let running = groups.find(|it| it.assigned.iter().chain(&it.settled).any(is_version) || is_temporary(it));
         running.map(|group| &group.name).or_else(|| {
             let open = self.open_rollouts().find(|open| {
-                let mut ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id));
-                open.from.iter().any(is_version) || ways_back.any(|it| it.reference.template == version.template)
+                let ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id));
+                let mut files = ways_back.flat_map(|it| it.reference.versions());
+                open.from.iter().any(is_version) || files.any(|(.., template)| template == version.template)
             });
             open.map(|open| &open.group)
         })
@@ -101,8 +124,15 @@ impl Fleet {
 }
 
 impl Derived {
-    /// Counts the agents that have each release, or have it as their way back.
+    /// Counts the agents that have each release, or have it as their way back, and lists those with temporary parts.
     pub(in crate::fleet) fn index_course(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
+        let has_parts = |agent: &&AgentRecord| agent.course.overlay.as_ref().is_some_and(|it| !it.parts.is_empty());
+        if let Some(old) = old.filter(has_parts) {
+            self.with_overlay.remove_cow(&old.uid);
+        }
+        if let Some(new) = new.filter(has_parts) {
+            self.with_overlay.insert_cow(new.uid);
+        }
         let [old, new] = [old, new].map(|agent| {
             agent.map_or([None; 2], |agent| [agent.course.release, agent.trial().and_then(|trial| trial.way_back)])
         });

@@ -19,7 +19,7 @@ use crate::ids::RolloutId;
 use crate::records::{Admission, Group, Rollout, RolloutState, Trial};
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
-const ROLLOUT_ACTOR: &str = "rollout";
+pub(super) const ROLLOUT_ACTOR: &str = "rollout";
 
 /// The number of old rollouts that one entry can remove, in addition to as many as it starts.
 const REMOVALS_MAX: usize = 16;

@@ -4,12 +4,12 @@ use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_time::WallTime;
 
-use super::super::rows::rollouts::{ROLLOUT, plan, progress, release, variables};
+use super::super::rows::rollouts::{ROLLOUT, plan, progress, release, rendered, temporary_part, variables};
 use super::{hash, selector, synopsis, uid};
 
 fn puts() -> [PutGroup; 5] {
     let put = |assign| PutGroup { name: "edge".into(), assign, ..PutGroup::default() };
-    let rendered = Some(Box::new(Rendered { template: hash(1), variables: variables(), hash: hash(2) }));
+    let rendered = Some(Box::new(rendered()));
     [
         put(Assign::Keep),
         PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), ..put(Assign::Nothing) },
@@ -27,6 +27,7 @@ fn puts() -> [PutGroup; 5] {
             pace: Some(Pace::AllAtOnce),
             plan: Some(Some(plan(GateAction::RollBack))),
             variables: Some(variables()),
+            temporary: Some(vec![temporary_part()]),
             ..put(Assign::Version { configuration: "conf".into(), version: Some(3), rendered })
         },
     ]
@@ -95,6 +96,8 @@ pub(super) fn proposals() -> Vec<Proposal> {
     };
     let rules = RolloutRules { quarantine_failures: 1_000, confirm_timeout_ms: u64::MAX };
     let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];
+    let ended = vec![EndedPart { group: "edge".into(), part: temporary_part(), failure: Some("no".into()) }];
+    samples.push(MoveOverlays { ended, agents: vec![uid(1)] }.into());
     samples.extend(edits().into_iter().map(Proposal::from));
     samples.extend([vec![census], moves.into()].map(|moves| MoveRollouts { moves }.into()));
     samples

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
 use ampora_raft::ids::{ReleaseId, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::Rendered;
 use ampora_raft::records::*;
 use ampora_raft::rows::Row;
 use ampora_raft::selector::Selector;
@@ -42,7 +43,28 @@ pub(crate) fn release(version: u32) -> ReleaseRef {
         template,
         hash,
         synopsis: synopsis(),
+        recipe: None,
     }
+}
+
+fn source() -> Source {
+    Source { template: hash(1), hash: hash(2), labels: vec![LabelUse { key: "zone".into(), has_default: true }] }
+}
+
+pub(crate) fn rendered() -> Rendered {
+    Rendered { base: source(), parts: vec![temporary_part().part.clone()], variables: variables() }
+}
+
+/// Returns a release with a part and labels. Its hash is computed, so that the samples also record how.
+pub(crate) fn release_with_parts() -> ReleaseRef {
+    let Rendered { base, parts, .. } = rendered();
+    release(3).made_of(base, parts, HashKey([5; 32]))
+}
+
+pub(crate) fn temporary_part() -> Arc<TemporaryPart> {
+    let selector = Some(Selector::everyone());
+    let part = Part { configuration: "debug".into(), version: 300, source: source(), selector, overrides: true };
+    Arc::new(TemporaryPart { part, variables: variables(), until: WallTime::from_ms(6) })
 }
 
 pub(crate) fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
@@ -103,7 +125,12 @@ pub(super) fn course() -> Arc<Course> {
             since: Some(FleetTime::from_ms(7)),
         },
         timed_out_at: Some(FleetTime::from_ms(8)),
-        failure: Some(Box::new(Failure { gate: Gate::Unhealthy, at: FleetTime::from_ms(9), message: "no".into() })),
+        failure: Some(Box::new(Failure {
+            gate: Gate::Unhealthy,
+            hash: hash(3),
+            at: FleetTime::from_ms(9),
+            message: "no".into(),
+        })),
     };
     let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));
     Arc::new(Course {
@@ -113,6 +140,12 @@ pub(super) fn course() -> Arc<Course> {
         release,
         trial: Some(trial),
         telemetry: Some(crate::rows::telemetry_offer()),
+        overlay: Some(Arc::new(Overlay {
+            key: HashKey([5; 32]),
+            parts: vec![temporary_part()],
+            failure: Some("no".into()),
+        })),
+        unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
     })
 }
 
@@ -185,7 +218,7 @@ pub(super) fn rows() -> Vec<Row> {
         since: WallTime::from_ms(5),
     };
     let mut rows = vec![
-        Row::Release(Arc::new(Release { reference: release(3), variables: variables() })),
+        Row::Release(Arc::new(Release { reference: release_with_parts(), variables: variables() })),
         Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),
         Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
         Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),

@@ -11,7 +11,7 @@ fn values(site: u8) -> Variables {
 
 /// Assigns a version that uses the variable `site`. Its files are rendered to `hash(10 * site + version)`.
 fn render(version: u8, site: u8) -> PutGroup {
-    let rendered = Rendered { template: hash(version), variables: values(site), hash: hash(10 * site + version) };
+    let rendered = Rendered::with_variables(hash(version), values(site), hash(10 * site + version));
     let assign = Assign::Version {
         configuration: "edge".into(),
         version: Some(version.into()),

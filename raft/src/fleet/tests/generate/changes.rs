@@ -18,7 +18,7 @@ fn variables() -> impl Strategy<Value = Variables> {
 
 fn assign() -> impl Strategy<Value = Assign> {
     let rendered = (config_hash(), variables(), config_hash())
-        .prop_map(|(template, variables, hash)| Box::new(Rendered { template, variables, hash }));
+        .prop_map(|(template, variables, hash)| Box::new(Rendered::with_variables(template, variables, hash)));
     prop_oneof![
         2 => Just(Assign::Keep),
         1 => Just(Assign::Nothing),
@@ -54,6 +54,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
             start,
             telemetry: priority.map(|priority| priority % 2 != 0),
             addresses: None,
+            temporary: None,
         })
 }
 
