@@ -95,8 +95,8 @@ pub(crate) async fn check_files(
             continue;
         };
         let is_new = comparison.is_new_release(rollout);
-        // The answer lists the findings of a version that the change itself creates.
-        if is_new && !request.new_files.contains_key(&to.template) && seen.insert(to.template) {
+        // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
+        if is_new && to.recipe.is_none() && !request.new_files.contains_key(&to.template) && seen.insert(to.template) {
             let findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
             if findings.iter().any(|finding| finding.severity == Severity::Error) {
                 notes.push(format!("the check finds errors in {}, so collectors may reject it", group_version(to)));
@@ -108,8 +108,7 @@ pub(crate) async fn check_files(
         {
             continue;
         }
-        let rendered = renderer.files_of(name, release).await?;
-        match components::require(context.bodies, after, group, &rendered).await {
+        match components::require(context.bodies, renderer, after, group, release).await {
             Ok(unchecked) => notes.extend(unchecked),
             Err(ChangeError::ComponentsMissing { version, .. }) if on_missing == OnMissing::Note => {
                 notes.push(format!("connected agents of {name} lack components that {version} uses"));

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_collector::components::{Component, ComponentKind};
+use ampora_collector::composition::Layer;
+use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_raft::records::{AgentRecord, Group};
+use ampora_raft::records::{AgentRecord, Group, Release};
 use ampora_raft::selector::Selector;
 use ampora_rest::checks::MissingComponent;
 use ampora_view::redact;
@@ -21,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
-use crate::render::RenderedVersion;
+use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{Bodies, ChangeError};
 
@@ -165,33 +167,62 @@ fn add_missing(
     }
 }
 
-/// Rejects a version that requires components which members of the group lack, or may lack because their lists cannot
-/// be read. Returns notes for the effect.
+/// Rejects a release whose configuration or parts require components which the members that get them lack, or may lack
+/// because their lists cannot be read. Returns notes for the effect.
 pub(crate) async fn require(
     bodies: &dyn Bodies,
+    renderer: &mut Renderer<'_>,
     fleet: &Fleet,
     group: &Group,
-    RenderedVersion { version, template, files }: &RenderedVersion,
+    release: &Release,
 ) -> Result<Vec<String>, ChangeError> {
-    let required = run_collector_checks(files.clone()).await?.required;
-    if required.is_empty() {
-        return Ok(Vec::new());
+    let selectors = release.reference.parts().iter().map(|part| part.selector.as_ref());
+    let mut by_selector: Vec<(Option<&Selector>, Vec<Component>, Vec<Files>)> = Vec::new();
+    for (layer, selector) in Layer::of_release(release, |_, _| true).iter().zip([None].into_iter().chain(selectors)) {
+        let [stored, files] = renderer.files_of(layer).await?;
+        let mut required = run_collector_checks(files).await?.required;
+        match by_selector.iter_mut().find(|(known, ..)| *known == selector) {
+            Some((_, known, templates)) => {
+                required.retain(|component| !known.contains(component));
+                known.extend(required);
+                templates.push(stored);
+            }
+            None => by_selector.push((selector, required, vec![stored])),
+        }
     }
-    let ComponentSurvey { mut missing, unread, unreported, .. } = survey_group(bodies, fleet, group, &required).await;
-    let (group, version) = (Arc::clone(&group.name), group_version(version));
-    if missing.is_empty() && unread > 0 {
-        return Err(ChangeError::ComponentsUnknown { group, version, agents: unread });
-    } else if missing.is_empty() {
-        let (agents, report) = if unreported == 1 { ("agent", "reports") } else { ("agents", "report") };
-        let note = format!(
-            "the components of {version} are not checked for {unreported} {agents} of {group} that {report} none"
-        );
-        return Ok(Vec::from_iter((unreported > 0).then_some(note)));
+    let (name, version, mut unchecked) = (Arc::clone(&group.name), group_version(&release.reference), 0);
+    for (selector, required, templates) in by_selector.into_iter().filter(|(_, required, _)| !required.is_empty()) {
+        let gets_them = |record: &AgentRecord| {
+            fleet.group_of(record).is_some_and(|own| own.name == name) && selector.is_none_or(|it| it.matches(record))
+        };
+        let ComponentSurvey { missing, unread, unreported, .. } =
+            survey(bodies, fleet, &group.selector, gets_them, &required).await;
+        if !missing.is_empty() {
+            let missing = without_values(missing, templates).await?;
+            return Err(ChangeError::ComponentsMissing { group: name, version, missing });
+        } else if unread > 0 {
+            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread });
+        }
+        unchecked = unreported.max(unchecked);
     }
-    // The error reaches invited clusters and the logs of CI jobs, so it must not quote the value of a variable.
-    let written = run_collector_checks(template.clone()).await?.required;
+    let (agents, report) = if unchecked == 1 { ("agent", "reports") } else { ("agents", "report") };
+    let note =
+        format!("the components of {version} are not checked for {unchecked} {agents} of {name} that {report} none");
+    Ok(Vec::from_iter((unchecked > 0).then_some(note)))
+}
+
+/// Hides the types that are not written in the stored files. The error reaches invited clusters and the logs of CI jobs,
+/// so it must not quote the value of a variable.
+async fn without_values(
+    mut missing: Vec<MissingComponent>,
+    stored: Vec<Files>,
+) -> Result<Vec<MissingComponent>, ChangeError> {
+    let mut written = Vec::new();
+    for files in stored {
+        written.extend(run_collector_checks(files).await?.required);
+    }
     for component in missing.iter_mut().filter(|missing| written.iter().all(|written| written.name != missing.r#type)) {
         redact::REPLACEMENT.clone_into(&mut component.r#type);
     }
-    Err(ChangeError::ComponentsMissing { group, version, missing })
+    Ok(missing)
 }

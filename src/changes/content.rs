@@ -8,18 +8,21 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::tasks::heavy;
+use ampora_base::timestamp::rfc3339;
+use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Destinations};
-use ampora_collector::{bridge, variables};
+use ampora_collector::{bridge, parts, variables};
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
-use ampora_raft::records::{ConfigKind, Release};
+use ampora_raft::records::{ConfigKind, Part, Release, TemporaryPart};
 use ampora_rest::changes::{Effect, GroupDiff};
 use ampora_rest::configurations::DiffOmission;
-use ampora_rollouts::impact::{AgentImpact, Impact, Switch};
+use ampora_rollouts::impact::{AgentImpact, Impact, PartSet, Switch};
 use ampora_view::redact;
 
 use crate::diff::{DiffLimits, compare};
+use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::versions::read_files;
 use crate::{Bodies, hidden};
@@ -46,8 +49,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// the result does not even depend on such a value, or on a secret in the files.
 pub(crate) async fn describe(
     bodies: &dyn Bodies,
-    before: &Fleet,
-    after: &Fleet,
+    comparison: &Comparison<'_>,
     impact: &Impact,
     new_files: &BTreeMap<ConfigHash, Files>,
     hides_values: bool,
@@ -59,20 +61,30 @@ pub(crate) async fn describe(
     let switches: Vec<_> = switches.into_iter().map(|(switch, _)| switch).collect();
     let mut reader = Reader {
         bodies,
-        fleets: [before, after],
+        fleets: [comparison.before, comparison.after],
         new_files,
         hides_values,
         templates: BTreeMap::new(),
         destinations: BTreeMap::new(),
         bytes_left: EXAMINED_BYTES_MAX,
+        diff_limits: DIFF_LIMITS,
         notes: BTreeSet::new(),
     };
-    let [added, removed] = reader.compare_destinations(&switches).await;
+    let [mut added, removed] = reader.compare_destinations(&switches).await;
+    let mut temporary_diffs = Vec::new();
+    for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
+        for temporary in comparison.new_temporary_parts(group) {
+            let (destinations, text) = reader.describe_temporary(temporary).await;
+            added.extend(destinations.iter().flat_map(|it| it.addresses.iter().cloned()));
+            temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
+        }
+    }
     effect.destinations.added = reader.limited(added, "added destinations");
     effect.destinations.removed = reader.limited(removed, "removed destinations");
     let deleted = reader.deleted_collectors(&switches).await;
     effect.deleted_collectors = reader.limited(deleted, "deleted collectors");
     effect.diffs = reader.diffs(&switches).await;
+    effect.diffs.extend(temporary_diffs);
     let omitted = reader.notes.len().saturating_sub(NOTES_MAX);
     effect.notes.extend(reader.notes.into_iter().take(NOTES_MAX));
     effect.notes.extend((omitted > 0).then(|| format!("further notes are left out: {omitted}")));
@@ -86,8 +98,10 @@ struct Reader<'a> {
     new_files: &'a BTreeMap<ConfigHash, Files>,
     hides_values: bool,
     templates: BTreeMap<ConfigHash, Option<Files>>,
-    destinations: BTreeMap<ReleaseId, Option<Arc<Destinations>>>,
+    destinations: BTreeMap<(ReleaseId, PartSet), Option<Arc<Destinations>>>,
     bytes_left: usize,
+    /// The limits that remain for diffs.
+    diff_limits: DiffLimits,
     notes: BTreeSet<String>,
 }
 
@@ -101,9 +115,13 @@ impl<'a> Reader<'a> {
         release.map(Arc::as_ref)
     }
 
-    /// Returns the stored files of a release; redacted, if values are hidden.
+    /// Returns the stored files of the configuration of a release.
     async fn template(&mut self, release: &Release) -> Option<Files> {
-        let hash = release.reference.template;
+        self.files(release.reference.template, &label(release)).await
+    }
+
+    /// Returns the stored files of the version `name`; redacted, if values are hidden.
+    async fn files(&mut self, hash: ConfigHash, name: &str) -> Option<Files> {
         if let Some(known) = self.templates.get(&hash) {
             return known.clone();
         }
@@ -116,7 +134,7 @@ impl<'a> Reader<'a> {
             files = hidden::files(plain).await.ok();
         }
         if files.is_none() {
-            self.notes.insert(format!("the files of {} cannot be read, so they are not compared", label(release)));
+            self.notes.insert(format!("the files of {name} cannot be read, so they are not compared"));
         }
         let files = files.filter(|files| self.charge(&[files]).is_some());
         self.templates.insert(hash, files.clone());
@@ -146,11 +164,13 @@ impl<'a> Reader<'a> {
     /// Returns the addresses to which some agents start sending data, and those to which some stop.
     async fn compare_destinations(&mut self, switches: &[&Switch]) -> [BTreeSet<String>; 2] {
         let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());
-        for &&Switch { from, to, .. } in switches {
-            let (Some(new), Some(release)) = (self.destinations_of(to).await, self.release(to)) else { continue };
+        for &&Switch { from, to, parts, .. } in switches {
+            let (Some(new), Some(release)) = (self.destinations_of(to, parts[1]).await, self.release(to)) else {
+                continue;
+            };
             // Without the old destinations, any of the new ones may be an addition.
             let old = match from {
-                Some(from) => self.destinations_of(from).await.unwrap_or_default(),
+                Some(from) => self.destinations_of(from, parts[0]).await.unwrap_or_default(),
                 None => Arc::default(),
             };
             added.extend(new.addresses.difference(&old.addresses).cloned());
@@ -163,22 +183,45 @@ impl<'a> Reader<'a> {
         [added, removed]
     }
 
-    async fn destinations_of(&mut self, id: ReleaseId) -> Option<Arc<Destinations>> {
-        if let Some(known) = self.destinations.get(&id) {
+    async fn destinations_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Destinations>> {
+        if let Some(known) = self.destinations.get(&(id, parts)) {
             return known.clone();
         }
-        let release = self.release(id)?;
-        let template = self.template(release).await?;
-        self.charge(&[&template])?;
-        let values = (!self.hides_values).then(|| release.variables.clone());
+        let layers = Layer::of_release(self.release(id)?, |index, _| parts.contains(index));
+        let found = self.merged_destinations(layers).await;
+        self.destinations.insert((id, parts), found.clone());
+        found
+    }
+
+    async fn merged_destinations(&mut self, layers: Vec<Layer>) -> Option<Arc<Destinations>> {
+        let (name, mut sources) = (layers.first()?.name.clone(), Vec::new());
+        for layer in layers {
+            let files = self.files(layer.source.template, &layer.name).await?;
+            self.charge(&[&files])?;
+            sources.push((files, (!self.hides_values).then_some(layer.variables)));
+        }
         let found = heavy(move || {
-            let files = values.map_or(Ok(template.clone()), |values| variables::render(&template, &values));
-            files.ok().map(|files| Arc::new(destinations::of(&files)))
+            let filled = sources.into_iter().map(|(files, values)| match values {
+                Some(values) => variables::render(&files, &values).ok(),
+                None => Some(files),
+            });
+            let filled: Vec<_> = filled.collect::<Option<_>>()?;
+            let (base, added) = filled.split_first()?;
+            let added: Vec<_> = added.iter().map(|files| parts::Part { name: "", files, overrides: true }).collect();
+            Some(Arc::new(destinations::of(&parts::merge("", base, &added).ok()?.files)))
         });
         let found = found.await.ok().flatten();
-        self.notes.extend(found.is_none().then(|| format!("the destinations of {} cannot be read", label(release))));
-        self.destinations.insert(id, found.clone());
+        self.notes.extend(found.is_none().then(|| format!("the destinations of {name} cannot be read")));
         found
+    }
+
+    /// Returns the destinations that a temporary part names, and its files as a diff.
+    async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Destinations>>, String) {
+        let (layer, until) = (Layer::of_temporary(temporary), rfc3339(temporary.until));
+        let heading =
+            format!("# part {} added{} until {until}\n", temporary.part.configuration, scope(&temporary.part));
+        let text = heading + &self.compare(None, Some(&layer)).await.unwrap_or_default();
+        (self.merged_destinations(vec![layer]).await, text)
     }
 
     /// Returns the collectors that bridges have, and for which their new release has no file.
@@ -232,16 +275,13 @@ impl<'a> Reader<'a> {
 
     /// Returns a diff for the most common switch of each group, sorted by group.
     async fn diffs(&mut self, switches: &[&Switch]) -> Vec<GroupDiff> {
-        let (mut diffs, mut groups, mut limits) = (Vec::new(), BTreeSet::new(), DIFF_LIMITS);
+        let (mut diffs, mut groups) = (Vec::new(), BTreeSet::new());
         for switch in switches {
             let Some(group) = switch.group.as_ref().filter(|group| groups.insert(*group)) else { continue };
             if groups.len() > DIFFS_MAX {
                 continue;
             }
-            let started = SystemClock.micros();
-            let text = self.diff(switch, limits).await.unwrap_or_default();
-            limits.time = limits.time.saturating_sub(SystemClock.elapsed(started));
-            limits.bytes = limits.bytes.saturating_sub(text.len());
+            let text = self.diff(switch).await.unwrap_or_default();
             diffs.extend((!text.is_empty()).then(|| GroupDiff { group: Arc::clone(group), text }));
         }
         if groups.len() > DIFFS_MAX {
@@ -251,21 +291,57 @@ impl<'a> Reader<'a> {
         diffs
     }
 
-    /// Returns the diff of the stored files, below a line for each variable whose value changes.
-    async fn diff(&mut self, switch: &Switch, limits: DiffLimits) -> Option<String> {
+    /// Returns the diffs of the stored files, below a line for each variable and each part that changes.
+    async fn diff(&mut self, switch: &Switch) -> Option<String> {
         let to = self.release(switch.to)?;
-        let new = self.template(to).await?;
-        let (mut text, mut labels, mut old) = (String::new(), ["/dev/null".to_owned(), label(to)], Files::default());
-        if let Some(from) = switch.from {
-            let from = self.release(from)?;
-            (labels[0], old) = (label(from), self.template(from).await?);
-            let values = to.variables.iter().filter(|_| !self.hides_values);
-            let changed = values.filter(|(name, value)| from.variables.get(*name).is_some_and(|old| old != *value));
-            text.extend(changed.map(|(name, _)| format!("# variable {name} changed\n")));
+        let from = match switch.from {
+            Some(from) => Some(self.release(from)?),
+            None => None,
+        };
+        let values = to.variables.iter().filter(|_| !self.hides_values);
+        let changed =
+            values.filter(|(name, new)| from.and_then(|it| it.variables.get(*name)).is_some_and(|old| old != *new));
+        let mut text: String = changed.map(|(name, _)| format!("# variable {name} changed\n")).collect();
+        let [old, new] = [from, Some(to)].map(|it| it.map(|it| Layer::of_release(it, |_, _| true)).unwrap_or_default());
+        text += &self.compare(old.first(), new.first()).await?;
+        let mut unpaired: Vec<_> = from.iter().flat_map(|it| it.reference.parts()).zip(old.iter().skip(1)).collect();
+        for (part, layer) in to.reference.parts().iter().zip(new.iter().skip(1)) {
+            let name = &part.configuration;
+            let position = unpaired.iter().position(|(old, _)| old.configuration == *name);
+            let is_kept = |old: &Part| to.reference.parts().iter().any(|it| it.configuration == old.configuration);
+            let passes_another = unpaired.iter().take(position.unwrap_or(0)).any(|(old, _)| is_kept(old));
+            let earlier = position.map(|position| unpaired.remove(position));
+            text += &match earlier {
+                None => format!("# part {name} added{}\n", scope(part)),
+                Some((old, _)) if scope(old) != scope(part) => format!("# part {name} now applies{}\n", scope(part)),
+                Some(_) if passes_another => format!("# part {name} is merged earlier\n"),
+                Some(_) => String::new(),
+            };
+            text += &self.compare(earlier.map(|(_, old)| old), Some(layer)).await?;
         }
-        self.charge(&[&old, &new])?;
-        let files = heavy(move || compare(&labels, [&old, &new], false, limits)).await;
-        let name = label(to);
+        for (part, layer) in unpaired {
+            text += &format!("# part {} removed\n", part.configuration);
+            text += &self.compare(Some(layer), None).await?;
+        }
+        Some(text)
+    }
+
+    /// Returns the diff between the stored files of two layers.
+    async fn compare(&mut self, old: Option<&Layer>, new: Option<&Layer>) -> Option<String> {
+        let mut text = String::new();
+        if old.map(|it| it.source.template) == new.map(|it| it.source.template) {
+            return Some(text);
+        }
+        let mut sides = [Files::default(), Files::default()];
+        for (side, layer) in sides.iter_mut().zip([old, new]) {
+            if let Some(layer) = layer {
+                *side = self.files(layer.source.template, &layer.name).await?;
+            }
+        }
+        self.charge(&sides.each_ref())?;
+        let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |it| it.name.clone()));
+        let (name, limits, started) = (&new.or(old)?.name, self.diff_limits, SystemClock.micros());
+        let files = heavy(move || compare(&labels, sides.each_ref(), false, limits)).await;
         self.notes.extend(files.is_err().then(|| format!("the files of {name} cannot be compared")));
         for file in files.ok()? {
             text.extend(file.diff);
@@ -274,8 +350,16 @@ impl<'a> Reader<'a> {
                 format!("the diff of {name} leaves out a file that {reason}")
             }));
         }
+        self.diff_limits.time = limits.time.saturating_sub(SystemClock.elapsed(started));
+        self.diff_limits.bytes = limits.bytes.saturating_sub(text.len());
         Some(text)
     }
+}
+
+/// Describes the agents that get a part, and its override, as the end of a sentence.
+fn scope(part: &Part) -> String {
+    let agents = part.selector.as_ref().map_or_else(|| "all members".into(), |it| redact::selector(&it.source));
+    format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
 }
 
 fn label(release: &Release) -> String {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::proposal::{Change, Edit, PutGroup};
-use ampora_raft::records::{Group, Pace, Rollout, RolloutPlan};
+use ampora_raft::records::{Group, Pace, Rollout, RolloutPlan, TemporaryPart};
 use ampora_rest::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
 use ampora_rollouts::impact::Impact;
 use ampora_rollouts::phase;
@@ -47,6 +47,12 @@ impl<'a> Comparison<'a> {
         let continued = self.before.open_rollout(&started.group).filter(|open| open.is_active());
         let continued = continued.or_else(|| self.before.rollout(started.plan_of?));
         !started.from.iter().chain(continued.map(|open| &open.to)).any(|known| known.id == started.to.id)
+    }
+
+    /// Returns the temporary parts of a group of `after` that it did not have before, whatever their ends.
+    pub(crate) fn new_temporary_parts(&self, group: &'a Group) -> impl Iterator<Item = &'a TemporaryPart> {
+        let old = self.before.group(&group.name).map_or(&[][..], |old| &old.temporary);
+        group.temporary.iter().map(Arc::as_ref).filter(move |new| old.iter().all(|old| old.part != new.part))
     }
 
     /// Returns `true` if the request states the stages of a started rollout.
@@ -109,7 +115,7 @@ impl<'a> Comparison<'a> {
     fn retry_note(&self, rollout: &Rollout) -> Option<String> {
         let group = self.after.group(&rollout.group)?;
         let mut quarantines = self.before.quarantines(&group.name).iter().chain(self.after.quarantines(&group.name));
-        let has_failed = quarantines.any(|quarantine| quarantine.release.template == rollout.to.template);
+        let has_failed = quarantines.any(|quarantine| quarantine.release.has_files_of(&rollout.to));
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
         (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {

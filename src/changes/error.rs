@@ -1,9 +1,12 @@
 //! The reasons why a change is refused.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use ampora_collector::files::UnreadableFile;
+use ampora_collector::parts::MergeError;
+use ampora_collector::template::Place;
 use ampora_proto::config::BODY_BYTES_MAX;
 use ampora_raft::outcome::Rejection;
 use ampora_rest::checks::MissingComponent;
@@ -41,8 +44,12 @@ pub enum ChangeError {
     /// The content of the files is not acceptable at these locations.
     #[error("{detail}")]
     Content { detail: String, errors: Vec<ProblemDetail> },
-    #[error("group {group} lacks variables that {version} uses: {}", names.join(", "))]
-    VariablesMissing { group: Arc<str>, version: GroupVersion, names: Vec<String> },
+    /// Each name comes with the place of its first use.
+    #[error("group {group} lacks variables that {version} uses: {}", names.keys().cloned().collect::<Vec<_>>().join(", "))]
+    VariablesMissing { group: Arc<str>, version: GroupVersion, names: BTreeMap<String, Place> },
+    /// Some members of the group have parts that give different values to one setting.
+    #[error("in group {group}, {conflict}, and the later part does not override")]
+    PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
     #[error("{version} uses components that connected agents of {group} lack")]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
     #[error(

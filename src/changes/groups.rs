@@ -17,7 +17,8 @@ use crate::ChangeError;
 use crate::names::parse_group_selector;
 use crate::rollouts::plan::to_plan;
 
-/// Converts a request into an edit of the group `name`, which must have `revision` if that is given.
+/// Converts a request into an edit of the group `name`, which must have `revision` if that is given. The parts are left
+/// to [`DeclaredParts`](crate::parts::DeclaredParts).
 ///
 /// # Errors
 /// Fails if the variables, the selector, the pace or the plan are not valid.
@@ -56,6 +57,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         telemetry,
         addresses,
         assign,
+        temporary: None,
         start: None,
     })
 }
@@ -115,7 +117,12 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 
 /// Returns a version as the API names it.
 pub fn group_version(version: &ReleaseRef) -> GroupVersion {
-    GroupVersion { hash: version.hash.to_string(), name: Arc::clone(&version.configuration), version: version.version }
+    GroupVersion {
+        hash: version.hash.to_string(),
+        name: Arc::clone(&version.configuration),
+        parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),
+        version: version.version,
+    }
 }
 
 /// Returns the name of a rollout's plan in the API.

@@ -6,6 +6,7 @@
 
 pub mod apply;
 mod checks;
+mod combinations;
 pub mod components;
 mod content;
 mod context;
@@ -17,6 +18,7 @@ pub mod groups;
 mod hidden;
 pub mod members;
 pub mod names;
+pub mod parts;
 mod planning;
 pub mod preview;
 mod render;

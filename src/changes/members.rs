@@ -28,7 +28,7 @@ pub struct MemberCounts {
     pub affected: usize,
     /// Members that have confirmed the target version.
     pub confirmed: usize,
-    /// The number of connected members that run each configuration hash.
+    /// The number of connected members that run each release, by its hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
 }
 
@@ -120,7 +120,11 @@ impl MemberCounts {
             return;
         }
         if let Some(hash) = record.running_hash() {
-            *self.running_by_hash.entry(hash).or_default() += 1;
+            // Agents with other labels or parts run one release under different hashes.
+            let given = || record.course.release.and_then(|id| fleet.release(id)).map(|it| &it.reference);
+            let mut likely = group.settled.iter().chain(&group.assigned).chain(std::iter::once_with(given).flatten());
+            let release = likely.find(|release| record.hash_of(release) == hash);
+            *self.running_by_hash.entry(release.map_or(hash, |release| release.hash)).or_default() += 1;
         }
         if let Some(target) = fleet.target_release_for(group, record) {
             self.affected += usize::from(record.accepts_config() && !record.runs(target));

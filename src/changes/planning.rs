@@ -16,7 +16,7 @@ use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, ChangeRequest, content, hidden};
+use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden};
 
 /// A change that has passed all checks.
 pub struct Planned {
@@ -52,7 +52,7 @@ impl ChangeContext<'_> {
         let (staged, with_versions) = self.add_versions(view, &request)?;
         let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
         for edit in &mut request.change.edits {
-            renderer.render_edit(edit).await?;
+            renderer.render_edit(edit, &request.parts).await?;
             tokio::task::consume_budget().await;
         }
         let (after, outcome) = self.try_with_arrivals(&staged, &mut request.change).await?;
@@ -64,11 +64,12 @@ impl ChangeContext<'_> {
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
+        effect.notes.extend(combinations::check(&mut renderer, &request, &comparison).await?);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
+        content::describe(self.bodies, &comparison, &impact, &request.new_files, hides_values, &mut effect).await;
         let ChangeRequest { change, new_files, .. } = request;
-        content::describe(self.bodies, &view.fleet, &after.fleet, &impact, &new_files, hides_values, &mut effect).await;
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {

@@ -110,7 +110,7 @@ impl FleetComparison {
         let group = desired.group.as_deref();
         let is_member = group.is_some_and(|group| group.name == self.name);
         let is_affected = if self.is_change {
-            AgentImpact::of(&self.before, &self.after, record).release().is_some()
+            AgentImpact::of(&self.before, &self.after, record).is_changed()
         } else {
             is_member && is_outdated(&self.after, &desired, record)
         };

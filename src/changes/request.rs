@@ -12,6 +12,7 @@ use ampora_rest::changes::ChangeQuery;
 use ampora_rest::data_gate;
 
 use crate::ChangeError;
+use crate::parts::DeclaredParts;
 
 /// A requested change.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,10 @@ pub struct ChangeRequest {
     pub change: Change,
     /// The files of the versions that it creates, unless they are stored already.
     pub new_files: BTreeMap<ConfigHash, Files>,
+    /// The parts of the groups that its edits put. Any other group keeps its parts.
+    pub parts: BTreeMap<Arc<str>, DeclaredParts>,
+    /// Whether it is refused if the check finds errors in merged files. Otherwise the effect has a note.
+    pub refuses_errors: bool,
     /// The checks of the whole change.
     pub safeguards: Safeguards,
     /// The checks of single groups. Their `on_missing` overrides that of the whole change.

@@ -86,12 +86,10 @@ pub fn check_files(files: &Files) -> CheckedFiles {
     CheckedFiles { report, required: found.required_components }
 }
 
-/// Checks files that are, or may become, a part. It omits the findings that other parts can resolve, such as a component
-/// that is not defined or not used.
-pub fn check_part(files: &Files) -> CheckedFiles {
-    let mut checked = check_files(files);
-    checked.report.findings.retain(|finding| !RULES_OF_THE_WHOLE.contains(&&*finding.rule));
-    checked
+/// Returns `true` if a finding also holds for files that are merged with others. Those can resolve some findings, such as
+/// a component that is not defined or not used.
+pub fn holds_for_part(finding: &Finding) -> bool {
+    !RULES_OF_THE_WHOLE.contains(&&*finding.rule)
 }
 
 /// Checks the files as those of one collector.
@@ -234,7 +232,7 @@ service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}
     fn a_part_need_not_be_complete() {
         let rules = |text: &'static str| -> Vec<_> {
             let files = Files::new(vec![File { body: text.into(), ..File::default() }]).unwrap();
-            check_part(&files).report.findings.into_iter().map(|finding| finding.rule).collect()
+            check_files(&files).report.findings.into_iter().filter(holds_for_part).map(|finding| finding.rule).collect()
         };
         for part in [
             "exporters: {a: }",

@@ -5,6 +5,7 @@ pub mod adopt;
 pub mod bridge;
 pub mod check;
 pub mod components;
+pub mod composition;
 pub mod destinations;
 pub mod files;
 pub mod own_metrics;

@@ -225,9 +225,7 @@ impl Returns {
             // Another group gives the agent the same release.
             Some(way_back) if is_same(&way_back) => {}
             Some(way_back) if !is_reachable || agent.runs(&way_back) => {}
-            Some(way_back) if agent.config.failed_hash == Some(way_back.hash) && way_back.hash != rollout.to.hash => {
-                self.failed += 1
-            }
+            Some(way_back) if agent.has_refused(&way_back) && !agent.has_refused(&rollout.to) => self.failed += 1,
             Some(_) => self.pending += 1,
         }
     }

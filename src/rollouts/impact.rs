@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_raft::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
+use ampora_raft::fleet::limits::{GROUPS_MAX, PARTS_MAX, WAYS_BACK_MAX};
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{InstanceUid, ReleaseId, RolloutId};
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::proposal::{Arrival, Edit};
-use ampora_raft::records::{AgentRecord, Course, Group, ReleaseRef};
+use ampora_raft::records::{AgentRecord, Course, Group, Part, ReleaseRef};
 
 /// The maximum number of changed agents that an [`Impact`] lists. Its counts are always exact.
 const LISTED_MAX: usize = 1_000;
@@ -30,6 +30,8 @@ pub struct AgentImpact {
     pub at_once: Option<ReleaseRef>,
     /// The other release that it gets when the rollout of its group reaches it.
     pub later: Option<ReleaseRef>,
+    /// Whether it gets or loses temporary parts.
+    pub has_other_temporary_parts: bool,
     /// Whether it loses its assignment.
     pub is_unmanaged: bool,
     /// Whether it gives up a configuration to which it could not return.
@@ -39,12 +41,13 @@ pub struct AgentImpact {
 impl AgentImpact {
     /// Compares an agent of `after` with the same agent in `before`, where its labels may differ.
     pub fn of(before: &Fleet, after: &Fleet, agent: &AgentRecord) -> Self {
-        let old = before.agent(agent.uid).map(|agent| desired_on_return(before, agent)).unwrap_or_default();
+        let earlier = before.agent(agent.uid).map(Arc::as_ref);
+        let old = earlier.map(|agent| desired_on_return(before, agent)).unwrap_or_default();
         let new = desired_on_return(after, agent);
         let [from_group, to_group] = [&old, &new].map(|it| it.group.as_ref().map(|group| Arc::clone(&group.name)));
         let is_counted =
             agent.accepts_config() && !(mutants::is_active(Mutant::MovesNotAnnounced) && from_group != to_group);
-        let old_offer = old.version.as_ref().map(|release| agent.offer_of(release));
+        let old_offer = earlier.zip(old.version.as_ref()).map(|(earlier, release)| earlier.offer_of(release));
         // An agent with an unanswered offer may be about to switch, whatever it has confirmed.
         let has = |it: &ReleaseRef| agent.stays_on(it);
         let at_once = new
@@ -61,7 +64,13 @@ impl AgentImpact {
             open.is_active() && !open.is_revert && open.from.as_ref().is_none_or(|from| from.id == open.to.id)
         });
         let has_way_back = before.way_back_of(agent).is_some();
+        let has_temporary = [&old, &new].iter().any(|it| it.group.as_ref().is_some_and(|it| !it.temporary.is_empty()));
+        let due = |fleet: &Fleet, agent: Option<&AgentRecord>| -> Vec<_> {
+            let parts = agent.into_iter().flat_map(|agent| fleet.due_parts(agent));
+            parts.map(|it| (it.part.source.hash, it.part.overrides)).collect()
+        };
         Self {
+            has_other_temporary_parts: has_temporary && due(before, earlier) != due(after, Some(agent)),
             lacks_way_back: is_first_release && !has_way_back && !agent.is_unconfigured(),
             from_group,
             to_group,
@@ -69,6 +78,11 @@ impl AgentImpact {
             at_once,
             is_unmanaged: is_managed(&old) && !is_managed(&new),
         }
+    }
+
+    /// Returns `true` if the change gives the agent another configuration.
+    pub fn is_changed(&self) -> bool {
+        self.release().is_some() || self.has_other_temporary_parts
     }
 
     /// The last release that the change gives the agent, if it gives any.
@@ -129,6 +143,33 @@ pub struct Switch {
     pub from: Option<ReleaseId>,
     /// The release that they get.
     pub to: ReleaseId,
+    /// The parts that they have of each of the two.
+    pub parts: [PartSet; 2],
+}
+
+/// Some of the parts in a list, by their positions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartSet(u32);
+
+const _: () = assert!(PARTS_MAX <= u32::BITS as usize);
+
+impl PartSet {
+    /// Returns the parts that apply to an agent.
+    pub fn of(parts: &[Part], agent: &AgentRecord) -> Self {
+        parts.iter().map(|part| part.applies_to(agent)).collect()
+    }
+
+    /// Returns `true` if the set has the part at this position.
+    pub fn contains(self, index: usize) -> bool {
+        index < PARTS_MAX && self.0 >> index & 1 == 1
+    }
+}
+
+/// Collects whether each part of a list is in the set.
+impl FromIterator<bool> for PartSet {
+    fn from_iter<I: IntoIterator<Item = bool>>(parts: I) -> Self {
+        Self(parts.into_iter().zip(0..PARTS_MAX).fold(0, |set, (is_in, index)| set | u32::from(is_in) << index))
+    }
 }
 
 impl Impact {
@@ -136,7 +177,7 @@ impl Impact {
     pub fn add(&mut self, before: &Fleet, after: &Fleet, agent: &AgentRecord) {
         let impact = AgentImpact::of(before, after, agent);
         let is_connected = after.session_valid(agent);
-        let is_changed = impact.release().is_some();
+        let is_changed = impact.is_changed();
         self.unmanaged += usize::from(is_connected && impact.is_unmanaged && !is_changed);
         let affected_in = if impact.is_unmanaged { &impact.from_group } else { &impact.to_group };
         if let Some(group) = affected_in.as_ref().filter(|_| is_connected && (impact.is_unmanaged || is_changed)) {
@@ -144,7 +185,12 @@ impl Impact {
         }
         if let Some(release) = impact.release() {
             let group = impact.to_group.clone().or_else(|| impact.from_group.clone());
-            *self.switches.entry(Switch { group, from: agent.course.release, to: release.id }).or_default() += 1;
+            let earlier = before.agent(agent.uid).map_or(agent, Arc::as_ref);
+            let from = before.release_of(earlier);
+            let from_parts =
+                from.and_then(|id| before.release(id)).map(|it| PartSet::of(it.reference.parts(), earlier));
+            let parts = [from_parts.unwrap_or_default(), PartSet::of(release.parts(), agent)];
+            *self.switches.entry(Switch { group, from, to: release.id, parts }).or_default() += 1;
             self.offline += usize::from(!is_connected);
         }
         if is_changed && is_connected {

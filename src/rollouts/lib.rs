@@ -6,6 +6,7 @@ pub mod coverage;
 pub mod data_gate;
 mod gates;
 pub mod impact;
+pub mod overlays;
 pub mod phase;
 pub mod planner;
 pub mod schedule;

@@ -95,7 +95,9 @@ impl Standing {
             _ if agent.is_unhealthy() => (Suspect, trial.fails_at(rules.unhealthy_limit_ms()).map(|(at, _)| at)),
             _ if is_stale => (Stale, None),
             _ if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
-            _ if switches_only_telemetry(fleet, rollout, trial) => until(trial.offered_at + RESTART_MS, Pending, Works),
+            _ if switches_only_telemetry(fleet, rollout, agent, trial) => {
+                until(trial.offered_at + RESTART_MS, Pending, Works)
+            }
             _ => (Works, None),
         }
     }
@@ -105,9 +107,9 @@ impl Standing {
 /// supervisor gives its collector five seconds.
 const RESTART_MS: u64 = 6_000;
 
-fn switches_only_telemetry(fleet: &Fleet, rollout: &Rollout, trial: &Trial) -> bool {
+fn switches_only_telemetry(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, trial: &Trial) -> bool {
     let way_back = trial.way_back.and_then(|id| fleet.release(id)).map(|release| &release.reference);
-    way_back.is_some_and(|it| it.hash == rollout.to.hash && it.telemetry != rollout.to.telemetry)
+    way_back.is_some_and(|it| it.telemetry != rollout.to.telemetry && agent.hash_of(it) == agent.hash_of(&rollout.to))
 }
 
 /// The number of agents with each standing, and the counts that operators see.

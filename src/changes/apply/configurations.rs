@@ -1,5 +1,6 @@
 //! Adds a version to the change for each declared configuration whose files differ from the newest ones.
 
+use ampora_collector::files::holds_for_part;
 use ampora_proto::config::Files;
 use ampora_raft::fleet::limits::STAGED_BODIES_MAX;
 use ampora_raft::ids::ConfigHash;
@@ -39,6 +40,9 @@ impl Planner<'_> {
             change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
         }
         change.findings = validate_files(&files, allow_empty).await?;
+        if self.merged.contains(&*name) {
+            change.findings.retain(holds_for_part);
+        }
         let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, &files)).collect();
         if !errors.is_empty() && !allow_errors {
             let detail = format!("collectors would reject the configuration {name}");

@@ -8,7 +8,7 @@ use ampora_raft::records::Group;
 use ampora_rest::apply::{PlannedAction, PlannedChange, PlannedKind};
 use ampora_view::redact;
 
-use crate::groups::{group_version, pace_name, telemetry_name};
+use crate::groups::{pace_name, telemetry_name};
 
 /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
 pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
@@ -52,6 +52,8 @@ pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values
             Some(_) => {}
         }
     }
+    let [old_parts, parts] = [old, Some(group)].map(part_list);
+    lines.extend((old_parts != parts).then(|| format!("parts: {old_parts} -> {parts}")));
     // A new group mentions these settings only if they differ from the defaults.
     let [old_flow, flow] = [old, Some(group)].map(flow_settings);
     let changed = old_flow.into_iter().zip(flow).filter(|(old, new)| old != new);
@@ -68,13 +70,24 @@ pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values
 }
 
 fn group_settings(group: &Group) -> [(&'static str, String); 4] {
-    let version = group.assigned.as_ref().map(|version| group_version(version).to_string());
+    let version = group.assigned.as_ref().map(|release| format!("{}@{}", release.configuration, release.version));
     [
         ("selector", redact::selector(&group.selector.source).to_string()),
         ("priority", group.priority.to_string()),
         ("configuration", version.unwrap_or_else(|| "none".to_owned())),
         ("pace", pace_name(group.pace).to_string()),
     ]
+}
+
+/// Lists the parts of a group's release.
+fn part_list(group: Option<&Group>) -> String {
+    let parts = group.and_then(|group| group.assigned.as_ref()).into_iter().flat_map(|release| release.parts());
+    let parts = parts.map(|part| {
+        let selector = part.selector.as_ref().map(|it| format!(" for {}", redact::selector(&it.source)));
+        let overrides = if part.overrides { " with override" } else { "" };
+        format!("{}@{}{overrides}{}", part.configuration, part.version, selector.unwrap_or_default())
+    });
+    parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
 }
 
 fn flow_settings(group: Option<&Group>) -> [(&'static str, String); 2] {

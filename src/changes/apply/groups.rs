@@ -16,12 +16,14 @@ use super::differences::{group_differences, planned_deletion, planned_put};
 use super::{Planner, locate_error};
 use crate::groups::{group_version, to_edit};
 use crate::names::validate_name;
+use crate::parts::DeclaredParts;
 use crate::render::Renderer;
 use crate::{ChangeError, OnMissing, Planned, Safeguards};
 
 /// A declared group that differs from the fleet.
 pub(super) struct DeclaredGroup {
     put: PutGroup,
+    parts: DeclaredParts,
     release: Option<ReleaseRef>,
 }
 
@@ -34,13 +36,14 @@ impl Planner<'_> {
         let fleet = &self.before.fleet;
         let mut renderer = Renderer::new(self.context, &self.with_versions.fleet, &self.request.new_files);
         let mut differing = Vec::new();
-        for (name, form) in forms {
+        for (name, mut form) in forms {
             let locate = || locate_error(PlannedKind::Group, &name);
             let safeguards =
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
+            let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
-            let release = renderer.render_put(&mut put).await.map_err(locate())?.map(|it| it.version);
+            let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?.map(|it| it.version);
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
@@ -63,7 +66,7 @@ impl Planner<'_> {
             } else if let Some(reason) = self.foreign_rollout(&name) {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
-                differing.push(DeclaredGroup { put, release });
+                differing.push(DeclaredGroup { put, parts, release });
             }
             tokio::task::consume_budget().await;
         }
@@ -95,7 +98,7 @@ impl Planner<'_> {
             planned = self.try_groups(&groups, deleted, &renames).await?;
         }
         let after = &planned.after.fleet;
-        for DeclaredGroup { put, release } in &groups {
+        for DeclaredGroup { put, release, .. } in &groups {
             let Some(group) = after.group(&put.name) else { continue };
             let old = self.before.fleet.group(&put.name).map(|old| &**old);
             let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.revision));
@@ -120,7 +123,8 @@ impl Planner<'_> {
         renames: &BTreeMap<Arc<str>, Arc<Group>>,
     ) -> Result<Planned, ChangeError> {
         let mut request = self.request.clone();
-        for DeclaredGroup { put, .. } in groups {
+        for DeclaredGroup { put, parts, .. } in groups {
+            request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
                 Some(old) => PutGroup {
                     assign: Assign::Keep,
@@ -137,6 +141,15 @@ impl Planner<'_> {
         }
         self.context.plan(self.before, request).await
     }
+}
+
+/// Converts the parts of a declared group. The group keeps its temporary parts.
+fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> {
+    if let Some(index) = parts.iter().position(|part| part.until.is_some()) {
+        let detail = "a temporary part cannot be declared: add it with `ampora groups put --part NAME --for DURATION`";
+        return Err(ChangeError::invalid(format!("/parts/{index}/until"), detail));
+    }
+    Ok(DeclaredParts { temporary: None, ..DeclaredParts::of(parts)? })
 }
 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.

@@ -25,6 +25,8 @@ struct Planner<'a> {
     request: ChangeRequest,
     /// Its description.
     result: ApplyResult,
+    /// The configurations that declared groups merge with others, so that they need not be complete.
+    merged: BTreeSet<String>,
     /// Whether a declared file or variable was used without its secrets.
     has_hidden: bool,
 }
@@ -46,8 +48,10 @@ pub async fn plan(
         with_versions: view.clone(),
         request: ChangeRequest::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
         result: ApplyResult::default(),
+        merged: merged_configurations(&declared),
         has_hidden: false,
     };
+    planner.request.refuses_errors = !declared.allow_errors;
     planner.resolve_pinned(&mut declared).await?;
     let listed_configurations: BTreeSet<_> = declared.configurations.keys().cloned().collect();
     let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
@@ -67,6 +71,16 @@ pub async fn plan(
         planned.effect.notes.push(hidden::NOTE.to_owned());
     }
     Ok((planned, planner.result))
+}
+
+/// Returns the names of the parts in a request, and of the configurations to which they are added.
+fn merged_configurations(declared: &ApplyRequest) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for group in declared.groups.values().filter(|group| group.parts.as_ref().is_some_and(|parts| !parts.is_empty())) {
+        names.extend(group.configuration.iter().flatten().map(|assigned| assigned.name.clone()));
+        names.extend(group.parts.iter().flatten().map(|part| part.name.clone()));
+    }
+    names
 }
 
 /// Returns a function that prefixes the pointers of an error with the location of the object in the request.

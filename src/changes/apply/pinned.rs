@@ -29,9 +29,11 @@ impl Planner<'_> {
             let number = number.map_err(locate_error(PlannedKind::Configuration, &key))?;
             numbers.insert(key, number);
         }
-        for assignment in request.groups.values_mut().filter_map(|group| group.configuration.as_mut()?.as_mut()) {
-            let own_number = |number| numbers.get(&format!("{}@{number}", assignment.name)).copied().unwrap_or(number);
-            assignment.version = assignment.version.map(own_number);
+        for group in request.groups.values_mut() {
+            let own = group.configuration.iter_mut().flatten().map(|it| (&it.name, &mut it.version));
+            for (name, version) in own.chain(group.parts.iter_mut().flatten().map(|it| (&it.name, &mut it.version))) {
+                *version = version.map(|number| numbers.get(&format!("{name}@{number}")).copied().unwrap_or(number));
+            }
         }
         Ok(())
     }

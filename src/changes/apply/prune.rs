@@ -24,7 +24,7 @@ impl Planner<'_> {
         deleted
     }
 
-    /// Refuses a declared group whose configuration is not listed. `after` has only listed and skipped groups.
+    /// Refuses a declared group whose configuration or part is not listed. `after` has only listed and skipped groups.
     pub(super) fn check_assigned_are_listed(
         &self,
         after: &Fleet,
@@ -32,8 +32,9 @@ impl Planner<'_> {
     ) -> Result<(), ChangeError> {
         let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
         for group in after.groups(None).filter(|group| !skipped.contains(&group.name)) {
-            if let Some(assigned) = group.assigned.as_ref().filter(|it| !listed.contains(&*it.configuration)) {
-                let (configuration, group) = (Arc::clone(&assigned.configuration), Arc::clone(&group.name));
+            let mut used = group.assigned.iter().flat_map(|release| release.versions());
+            if let Some((unlisted, ..)) = used.find(|(name, ..)| !listed.contains(&***name)) {
+                let (configuration, group) = (Arc::clone(unlisted), Arc::clone(&group.name));
                 return Err(ChangeError::PrunesAssigned { configuration, group });
             }
         }

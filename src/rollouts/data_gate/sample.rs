@@ -1,6 +1,6 @@
 //! Chooses the agents whose data the gate compares, and turns their evidence into a verdict.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
@@ -88,9 +88,9 @@ impl DataSample {
         self.new.values().map(|agent| (agent.uid, agent.at)).chain(old).collect()
     }
 
-    /// Returns the releases that the agents on the new release ran before.
-    pub fn earlier_releases(&self) -> BTreeSet<ReleaseId> {
-        self.new.values().filter_map(|agent| agent.way_back).collect()
+    /// Returns the agents on the new release, each with the release that it ran before.
+    pub fn earlier_releases(&self) -> Vec<(InstanceUid, ReleaseId)> {
+        self.new.values().filter_map(|agent| Some((agent.uid, agent.way_back?))).collect()
     }
 
     /// Judges the release by the evidence that was collected at `now`. `touches` names the signals whose receivers differ

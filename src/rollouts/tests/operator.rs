@@ -156,6 +156,6 @@ fn render_version(assign: &mut Assign, variables: &Variables) {
         let template = Files { version: configuration[1..].parse().unwrap(), gateway: 0 };
         let hash = Files { gateway: gateway.parse().unwrap(), ..template }.hash();
         *rendered = (template.version % 2 == 1)
-            .then(|| Box::new(Rendered { template: template.hash(), variables: variables.clone(), hash }));
+            .then(|| Box::new(Rendered::with_variables(template.hash(), variables.clone(), hash)));
     }
 }

@@ -1,0 +1,183 @@
+//! Checks each combination of parts that the members of a group have, before any of them is offered it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::files::check_files;
+use ampora_collector::parts::MergeError;
+use ampora_collector::template::Place;
+use ampora_proto::config::Files;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::records::{AgentRecord, Group, Release, TemporaryPart};
+use ampora_rest::checks::Severity;
+use ampora_rollouts::impact::PartSet;
+use ampora_view::redact;
+
+use crate::effect::Comparison;
+use crate::members::visit_members;
+use crate::render::Renderer;
+use crate::{ChangeError, ChangeRequest};
+
+/// The maximum number of combinations that the members of one group have.
+const COMBINATIONS_MAX: usize = 256;
+
+/// The maximum number of notes about one group.
+const NOTES_MAX: usize = 5;
+
+/// The parts that an agent has of a release, and of the temporary parts of its group.
+type Combination = (PartSet, PartSet);
+
+/// The members of one group.
+#[derive(Default)]
+struct Members {
+    /// One more than [`COMBINATIONS_MAX`] at most.
+    combinations: BTreeSet<Combination>,
+    /// The number of members that lack each label.
+    without_label: BTreeMap<Arc<str>, usize>,
+}
+
+/// The check of all groups of a change.
+struct Check<'a, 'r> {
+    renderer: &'a mut Renderer<'r>,
+    refuses_errors: bool,
+    /// The layers that have passed. Groups often share them.
+    passed: BTreeSet<Vec<(ConfigHash, bool)>>,
+}
+
+/// Checks the groups in which a rollout starts or a temporary part is added. Nothing delays a revert. Returns notes.
+pub(crate) async fn check(
+    renderer: &mut Renderer<'_>,
+    request: &ChangeRequest,
+    comparison: &Comparison<'_>,
+) -> Result<Vec<String>, ChangeError> {
+    let (after, mut notes) = (comparison.after, Vec::new());
+    let mut check = Check { renderer, refuses_errors: request.refuses_errors, passed: BTreeSet::new() };
+    for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
+        let Some(release) = after.target_release(group).and_then(|target| after.release(target.id)) else { continue };
+        // The stored release may have the names under which another group was assigned the same files.
+        let reference = after.target_release(group).unwrap_or(&release.reference).clone();
+        let release = Release { reference, variables: release.variables.clone() };
+        let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_revert);
+        // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
+        let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
+        if starts && release.reference.recipe.is_some() || !temporary.is_empty() {
+            let found = check.group(after, group, &release, temporary).await;
+            notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
+        }
+    }
+    Ok(notes)
+}
+
+impl Check<'_, '_> {
+    async fn group(
+        &mut self,
+        fleet: &Fleet,
+        group: &Group,
+        release: &Release,
+        temporary: &[Arc<TemporaryPart>],
+    ) -> Result<Vec<String>, ChangeError> {
+        let (name, parts, mut members) = (&group.name, release.reference.parts(), Members::default());
+        visit_members(fleet, name, |agent| members.add(fleet, agent, release, temporary)).await;
+        if members.combinations.len() > COMBINATIONS_MAX {
+            let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
+            return Err(ChangeError::invalid("/parts", detail));
+        }
+        let mut notes: Vec<_> =
+            members.without_label.iter().map(|(key, count)| label_note(name, key, *count)).collect();
+        let layers = |(own, added): Combination| {
+            let mut layers = Layer::of_release(release, |index, _| own.contains(index));
+            let added = temporary.iter().enumerate().filter(|(index, _)| added.contains(*index));
+            layers.extend(added.map(|(_, part)| Layer::of_temporary(part)));
+            layers
+        };
+        // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
+        let with =
+            |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
+        if members.combinations.is_empty() {
+            let is_complete = parts.iter().all(|part| part.selector.is_none());
+            notes.extend(self.combination(name, layers((with(None), PartSet::default())), is_complete).await?);
+        }
+        for combination in &members.combinations {
+            notes.extend(self.combination(name, layers(*combination), true).await?);
+        }
+        // A part that no member has yet must at least be readable. A conflict would only keep it from an agent.
+        let is_unused = |index: &usize| members.combinations.iter().all(|(own, _)| !own.contains(*index));
+        for index in (0..parts.len()).filter(is_unused) {
+            match self.combination(name, layers((with(Some(index)), PartSet::default())), false).await {
+                Err(ChangeError::PartsConflict { conflict, .. }) => {
+                    notes.push(format!(
+                        "no member of {name} gets {} yet, and none can: {conflict}",
+                        parts[index].configuration
+                    ));
+                }
+                other => drop(other?),
+            }
+        }
+        Ok(notes)
+    }
+
+    /// Merges one combination. If it `is_complete`, the result is checked as well. Returns a note about its errors.
+    async fn combination(
+        &mut self,
+        group: &Arc<str>,
+        layers: Vec<Layer>,
+        is_complete: bool,
+    ) -> Result<Option<String>, ChangeError> {
+        let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides)).collect();
+        if layers.len() == 1 && !is_complete || self.passed.contains(&key) {
+            return Ok(None);
+        }
+        let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
+        let refuses_errors = self.refuses_errors && layers.len() > 1;
+        let layers = self.renderer.read_layers(layers).await?;
+        let first_error = match heavy(move || first_error(&layers)).await.map_err(ChangeError::unchecked)? {
+            Ok(first_error) => first_error.filter(|_| is_complete),
+            Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
+                return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
+            }
+            Err(error) => return Err(ChangeError::invalid("/parts", error)),
+        };
+        self.passed.extend(is_complete.then_some(key));
+        match first_error {
+            Some(error) if refuses_errors => {
+                Err(ChangeError::invalid("/parts", format!("collectors would reject {names}: {error}")))
+            }
+            error => {
+                Ok(error.map(|it| format!("the check finds errors in {names}, so collectors may reject it: {it}")))
+            }
+        }
+    }
+}
+
+/// Merges layers, and returns the rule and the origin of the first error. Its message could quote a variable.
+fn first_error(layers: &[(Layer, Files)]) -> Result<Option<String>, CompositionError> {
+    let composition = Composition::new(layers)?;
+    let mut findings = check_files(composition.template().files()).report.findings.into_iter();
+    let error = findings.find(|finding| finding.severity == Severity::Error);
+    Ok(error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line }))))
+}
+
+impl Members {
+    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, release: &Release, temporary: &[Arc<TemporaryPart>]) {
+        let release = &release.reference;
+        if !agent.accepts_config() || !agent.has_kind_for(release) {
+            return;
+        }
+        if let Some(key) = agent.missing_label(release) {
+            *self.without_label.entry(Arc::clone(key)).or_default() += 1;
+        } else if self.combinations.len() <= COMBINATIONS_MAX {
+            let due = if temporary.is_empty() { Vec::new() } else { fleet.due_parts(agent) };
+            let added = temporary.iter().map(|part| due.iter().any(|due| Arc::ptr_eq(due, part))).collect();
+            self.combinations.insert((PartSet::of(release.parts(), agent), added));
+        }
+    }
+}
+
+fn label_note(group: &str, key: &str, agents: usize) -> String {
+    let (subject, they_keep) =
+        if agents == 1 { ("agent", "it keeps what it runs") } else { ("agents", "they keep what they run") };
+    format!("the label {} is missing on {agents} {subject} of {group}, so {they_keep}", redact::text(key))
+}
