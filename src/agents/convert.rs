@@ -131,6 +131,7 @@ pub fn to_update(
         config: report.remote_config_status.as_ref().map(config_report),
         sent_hash: None,
         sent_telemetry: None,
+        unrenderable: None,
         effective,
         pipelines: parts.pipelines,
         components_hash: components.filter(|list| !list.hash.is_empty()).map(|list| clip_hash(&list.hash)),

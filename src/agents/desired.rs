@@ -49,7 +49,7 @@ pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord,
     }
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
-    let Desired { version, basis, has_failed, .. } = match &state.pending_description {
+    let latest = match &state.pending_description {
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
             // An agent that the backup lacks may run a newer release, which only the commit of its report can tell.
@@ -58,25 +58,26 @@ pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord,
                 return false;
             }
             fleet.note_own_move(record, &mut updated_record);
-            fleet.desired(&updated_record)
+            Cow::Owned(updated_record)
         }
-        None if record.is_described() => fleet.desired(record),
+        None if record.is_described() => Cow::Borrowed(record),
         None => return false,
     };
+    let Desired { version, basis, has_failed, .. } = fleet.desired(&latest);
+    let desired = version.as_ref().map(|release| latest.hash_of(release));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.
-    if let (Basis::Rollout(id), Some(release)) = (basis, &version)
+    if let (Basis::Rollout(id), Some(hash)) = (basis, desired)
         && !has_failed
-        && record.config.failed_hash == Some(release.hash)
+        && record.config.failed_hash == Some(hash)
         && record.trial().is_some_and(|trial| fleet.is_given_up(trial))
         && std::mem::replace(&mut state.retried_for, id) != id
     {
-        state.session.forget_failure(release.hash.0);
+        state.session.forget_failure(hash.0);
     }
     let own_telemetry = telemetry::offer::desired(server, fleet, (record.uid, state), version.as_ref());
     state.session.set_telemetry(own_telemetry);
-    let desired = version.map(|version| version.hash.0);
-    state.session.set_desired(desired);
+    state.session.set_desired(desired.map(|hash| hash.0));
     desired.is_none() && !record.course.is_unverified
 }
 

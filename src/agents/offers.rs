@@ -1,15 +1,22 @@
-//! A size-limited LRU cache of encoded offers (the messages that send a configuration to an agent), so that each
-//! version is read and encoded only once.
+//! Renders offers (the messages that send a configuration to an agent).
+//!
+//! Each combination of a release and parts is read, merged and encoded only once, and kept in a size-limited LRU cache.
+//! If its files use labels, the cache holds their template, and each offer only fills in the values of its agent.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::template::ValueKind;
 use ampora_collector::variables;
-use ampora_proto::config::{self, decode_files};
+use ampora_proto::config::{self, Files, decode_files};
 use ampora_proto::frame::encode_offer;
 use ampora_raft::consensus::Consensus;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
+use ampora_raft::records::{AgentRecord, HashKey, Release};
 use bytes::Bytes;
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -18,20 +25,36 @@ use tokio::sync::OnceCell;
 /// The size of the cache: 64 versions of the largest size (1 MiB). Fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// An encoded offer, or the reason why there is none.
-pub type LoadedOffer = Result<Bytes, Arc<OfferError>>;
+/// The memory of a template, as a multiple of the size of its files. It includes the origin of each line.
+const TEMPLATE_FACTOR: usize = 4;
 
-/// Encoded offers by configuration hash.
+/// The memory that is counted for a combination that cannot be rendered.
+const ERROR_BYTES: usize = 1024;
+
+/// A combination that is ready for its agents.
+#[derive(Clone, Debug)]
+enum Prepared {
+    /// The encoded offer, which is the same for all of them.
+    Encoded(Bytes),
+    /// The files that need values.
+    Template(Arc<Composition>),
+    /// The reason why there are no files.
+    Invalid(Arc<CompositionError>),
+}
+
+type Loaded = Result<Prepared, Arc<OfferError>>;
+
+/// Prepared offers by [combination](AgentRecord::combination_of).
 #[derive(Debug, Default)]
 pub struct OfferCache {
     cached: Mutex<OfferLru>,
     /// Loads in progress. Many sockets request a new version at the same time, so they share one load.
-    loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<LoadedOffer>>>>,
+    loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<Loaded>>>>,
 }
 
 #[derive(Debug)]
 struct OfferLru {
-    offers: LruCache<ConfigHash, Bytes>,
+    offers: LruCache<ConfigHash, Prepared>,
     /// The total size of `offers`, which limits the cache.
     bytes: usize,
 }
@@ -51,50 +74,137 @@ pub enum OfferError {
     /// Replacing the variables does not produce the files that were assigned.
     #[error("configuration {0} cannot be rendered as it was assigned")]
     Rendering(ConfigHash),
+    /// The fleet has changed since the session chose the offer. The session will learn of that.
+    #[error("the offer is out of date")]
+    Outdated,
+    /// The agent's parts conflict, or one of its values is refused. Every node would find the same.
+    #[error(transparent)]
+    Unrenderable(CompositionError),
 }
 
 impl OfferCache {
-    /// Returns the encoded `remote_config` field for a version, with its variables replaced.
+    /// Returns the encoded `remote_config` field of the offer with this hash. `record` returns the agent with its latest
+    /// labels, and is not called if the offer is the same for many agents and is cached.
     ///
     /// # Errors
-    /// Fails when the body is missing, unreadable or damaged; the agent is then not offered anything.
-    pub async fn get(&self, hash: ConfigHash, consensus: &Consensus) -> LoadedOffer {
-        if let Some(offer) = self.cached.lock().find(hash) {
+    /// Fails if a body cannot be read or the files cannot be rendered; the agent is then not offered anything.
+    pub async fn get(
+        &self,
+        hash: ConfigHash,
+        consensus: &Consensus,
+        record: impl FnOnce(&Fleet) -> Option<Arc<AgentRecord>>,
+    ) -> Result<Bytes, Arc<OfferError>> {
+        if let Some(Prepared::Encoded(offer)) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
-        let shared_load = self.loading.lock().entry(hash).or_default().clone();
-        let load = || async {
-            let loaded = self.load(hash, consensus).await;
-            self.loading.lock().remove(&hash);
-            loaded.map_err(Arc::new)
+        let (agent, release) = {
+            let fleet = &consensus.view().fleet;
+            let agent = record(fleet).ok_or(OfferError::Outdated)?;
+            let release = Arc::clone(find_release(fleet, &agent, hash).ok_or(OfferError::Outdated)?);
+            (agent, release)
         };
-        shared_load.get_or_init(load).await.clone()
+        let files = match self.prepare(&release, &agent, hash, consensus).await? {
+            Prepared::Encoded(offer) => return Ok(offer),
+            Prepared::Template(template) => template.fill(|kind, name| value_of(&agent, kind, name)),
+            Prepared::Invalid(error) => Err(CompositionError::clone(&error)),
+        };
+        Ok(encode_offer(&files.map_err(OfferError::Unrenderable)?, hash.0))
     }
 
-    async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
-        let offer = encode_offer(&read_files(hash, consensus).await?, hash.0);
-        self.cached.lock().insert(hash, offer.clone());
-        Ok(offer)
+    async fn prepare(&self, release: &Release, agent: &AgentRecord, hash: ConfigHash, consensus: &Consensus) -> Loaded {
+        let combination = agent.combination_of(&release.reference);
+        if let Some(prepared) = self.cached.lock().find(combination) {
+            return Ok(prepared);
+        }
+        let shared_load = self.loading.lock().entry(combination).or_default().clone();
+        let load = || async {
+            let loaded = load(Layer::of_agent(release, agent), (combination == hash).then_some(hash), consensus).await;
+            if let Ok(prepared) = &loaded {
+                self.cached.lock().insert(combination, prepared.clone());
+            }
+            self.loading.lock().remove(&combination);
+            loaded.map_err(Arc::new)
+        };
+        // The future is boxed, because every socket's task would otherwise reserve its space.
+        Box::pin(shared_load.get_or_init(load)).await.clone()
     }
 }
 
-/// Reads the files with this hash, with their variables replaced.
-pub(crate) async fn read_files(hash: ConfigHash, consensus: &Consensus) -> Result<config::Files, OfferError> {
-    // A release has no body of its own, so its files are rendered from those of its version.
-    let release = consensus.view().fleet.release_with_hash(hash).filter(|it| it.reference.template != hash).cloned();
-    let hash_key = consensus.view().fleet.meta().hash_key;
-    let body = consensus
-        .read_body(release.as_ref().map_or(hash, |found| found.reference.template))
-        .await
-        .map_err(|error| OfferError::Read(hash, error))?
-        .ok_or(OfferError::Missing(hash))?;
-    let files = decode_files(body.into()).map_err(|error| OfferError::Damaged(hash, error))?;
-    match release {
-        None => Ok(files),
-        Some(release) => variables::render(&files, &release.variables)
-            .ok()
-            .filter(|files| hash_key.config_hash(config::hash(files)) == hash)
-            .ok_or(OfferError::Rendering(hash)),
+/// Returns the value that a reference has for an agent.
+fn value_of<'a>(agent: &'a AgentRecord, kind: ValueKind, name: &str) -> Option<&'a str> {
+    match kind {
+        ValueKind::Label => agent.label(name).flatten(),
+        ValueKind::Secret | ValueKind::Variable => None,
+    }
+}
+
+/// Returns the release that gives an agent the offer with this hash.
+fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
+    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.assigned.iter().chain(&group.settled));
+    let own = [agent.course.release, agent.trial().and_then(|trial| trial.way_back)];
+    let mut likely = of_group.map(|it| it.id).chain(own.into_iter().flatten()).filter_map(|id| fleet.release(id));
+    let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;
+    likely.find(is_meant).or_else(|| fleet.release_with_hash(hash).filter(is_meant))
+}
+
+/// Prepares a combination. `shared_hash` is the hash of the offer, if all agents with the combination have the same.
+async fn load(
+    layers: Vec<Layer>,
+    shared_hash: Option<ConfigHash>,
+    consensus: &Consensus,
+) -> Result<Prepared, OfferError> {
+    let (layers, key) = (read_layers(layers, consensus).await?, consensus.view().fleet.meta().hash_key);
+    if let ([(Layer { source, .. }, files)], Some(hash)) = (&layers[..], shared_hash)
+        && hash == source.template
+    {
+        return Ok(Prepared::Encoded(encode_offer(files, hash.0)));
+    }
+    let first = layers.first().map_or(ConfigHash([0; 32]), |(layer, _)| layer.source.template);
+    let prepare = move || {
+        layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
+        Ok(match (Composition::new(&layers), shared_hash) {
+            (Ok(it), Some(hash)) if it.template().references().is_empty() => {
+                Prepared::Encoded(encode_offer(it.template().files(), hash.0))
+            }
+            (Ok(composition), _) => Prepared::Template(Arc::new(composition)),
+            (Err(error), _) => Prepared::Invalid(Arc::new(error)),
+        })
+    };
+    heavy(prepare).await.map_err(|error| OfferError::Read(first, error))?
+}
+
+/// Checks that this node fills in the variables as the node did that assigned them.
+fn verify(layer: &Layer, files: &Files, key: HashKey) -> Result<(), OfferError> {
+    let hash = layer.source.hash;
+    let is_same = |files: Files| key.config_hash(config::hash(&files)) == hash;
+    let is_verified = hash == layer.source.template || variables::render(files, &layer.variables).is_ok_and(is_same);
+    if is_verified { Ok(()) } else { Err(OfferError::Rendering(hash)) }
+}
+
+async fn read_layers(layers: Vec<Layer>, consensus: &Consensus) -> Result<Vec<(Layer, Files)>, OfferError> {
+    let mut read = Vec::new();
+    for layer in layers {
+        let hash = layer.source.template;
+        let body = consensus.read_body(hash).await.map_err(|error| OfferError::Read(hash, error))?;
+        let files = decode_files(body.ok_or(OfferError::Missing(hash))?.into());
+        read.push((layer, files.map_err(|error| OfferError::Damaged(hash, error))?));
+    }
+    Ok(read)
+}
+
+/// Returns the merged files of some layers, for finding out what they configure. Labels and secrets are still references.
+pub(crate) async fn read_files(layers: Vec<Layer>, consensus: &Consensus) -> anyhow::Result<Files> {
+    let layers = read_layers(layers, consensus).await?;
+    Ok(heavy(move || Composition::lenient(layers)).await??.template().files().clone())
+}
+
+impl Prepared {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Encoded(offer) => offer.len(),
+            Self::Template(it) => TEMPLATE_FACTOR * it.template().files().iter().map(|it| it.body.len()).sum::<usize>(),
+            Self::Invalid(_) => ERROR_BYTES,
+        }
     }
 }
 
@@ -105,17 +215,17 @@ impl Default for OfferLru {
 }
 
 impl OfferLru {
-    fn find(&mut self, hash: ConfigHash) -> Option<Bytes> {
+    fn find(&mut self, hash: ConfigHash) -> Option<Prepared> {
         self.offers.get(&hash).cloned()
     }
 
-    fn insert(&mut self, hash: ConfigHash, offer: Bytes) {
-        self.bytes += offer.len();
-        self.bytes -= self.offers.put(hash, offer).map_or(0, |replaced| replaced.len());
+    fn insert(&mut self, hash: ConfigHash, offer: Prepared) {
+        self.bytes += offer.bytes();
+        self.bytes -= self.offers.put(hash, offer).map_or(0, |replaced| replaced.bytes());
         while self.bytes > CACHE_BYTES_MAX
             && let Some((_, oldest)) = self.offers.pop_lru()
         {
-            self.bytes -= oldest.len();
+            self.bytes -= oldest.bytes();
         }
     }
 }
@@ -127,7 +237,7 @@ mod tests {
     #[test]
     fn least_recently_used_offer_is_evicted_first() {
         let mut cached = OfferLru::default();
-        let half = Bytes::from(vec![0; CACHE_BYTES_MAX / 2]);
+        let half = Prepared::Encoded(Bytes::from(vec![0; CACHE_BYTES_MAX / 2]));
         let hash = |n| ConfigHash([n; 32]);
         cached.insert(hash(1), half.clone());
         cached.insert(hash(2), half.clone());

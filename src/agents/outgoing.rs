@@ -7,11 +7,14 @@ use ampora_base::telemetry::names;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
 use ampora_proto::{frame, wire};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::fleet::limits::TEXT_BYTES_MAX;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
-use ampora_raft::records::{AgentUpdate, TelemetryOffer, Transport};
+use ampora_raft::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable};
 use bytes::Bytes;
 
 use super::agent::Agent;
+use super::offers::OfferError;
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::telemetry::note_offer;
@@ -57,7 +60,7 @@ pub async fn build(
     let telemetry = destination.add_settings(agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        let loaded = server.offers.get(ConfigHash(hash), &server.consensus).await;
+        let loaded = load_offer(server, agent, hash).await;
         match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
             Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
@@ -73,18 +76,43 @@ pub async fn build(
             }
             Err(error) => {
                 outgoing.offer = None;
-                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
-                tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+                note_failed_offer(server, agent, hash, &error);
             }
         }
     } else if telemetry.is_some()
         && let Some(hash) = agent.with(|state| state.session.delivered_config())
-        && let Ok(files) = server.offers.get(ConfigHash(hash), &server.consensus).await
+        && let Ok(files) = load_offer(server, agent, hash).await
     {
         // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
         body = destination.complete_reader(&files).filter(|it| fits_size_limit(server, &outgoing.message, it));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
+}
+
+/// Renders the offer with this hash from the agent's latest labels.
+async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
+    let latest_record = |fleet: &Fleet| {
+        let record = fleet.agent_record(agent.uid)?;
+        Some(match agent.with(|state| state.pending_description.clone()) {
+            Some(description) => Arc::new(AgentRecord { description, ..AgentRecord::clone(record) }),
+            None => Arc::clone(record),
+        })
+    };
+    server.offers.get(ConfigHash(hash), &server.consensus, latest_record).await
+}
+
+/// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
+fn note_failed_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32], error: &OfferError) {
+    if let OfferError::Unrenderable(reason) = error {
+        let mut reason = reason.to_string();
+        reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
+        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
+        let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, server.clock.boot_time());
+        server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);
+    } else if !matches!(error, OfferError::Outdated) {
+        metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
+        tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+    }
 }
 
 /// Frames a message for its transport.

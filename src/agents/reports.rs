@@ -243,6 +243,7 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         config: later.config.or(earlier.config),
         sent_hash: later.sent_hash.or(earlier.sent_hash),
         sent_telemetry: later.sent_telemetry.or(earlier.sent_telemetry),
+        unrenderable: later.unrenderable.or(earlier.unrenderable),
         effective: later.effective.or(earlier.effective),
         pipelines: match (later.effective, later.sent_hash) {
             (None, None) => earlier.pipelines,
@@ -276,6 +277,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     let verifies = record.course.is_unverified && (update.description.is_some() || update.config.is_some());
     if status_differs
         || verifies
+        || update.unrenderable.is_some()
         || is_new_failure(update, record)
         || recovers_after_offer(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())

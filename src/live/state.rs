@@ -88,7 +88,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, 
             let condition = evidence(record, version);
             withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
         }
-        Some(version) if record.config.failed_hash == Some(version.hash) => ConfigCondition::Failed,
+        Some(version) if record.has_refused(version) => ConfigCondition::Failed,
         version => {
             let pending =
                 if state == AgentState::Connected { ConfigCondition::Applying } else { ConfigCondition::Offline };
@@ -129,8 +129,10 @@ fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Optio
     let open = fleet.open_rollout(&group.name).filter(|open| open.is_active());
     let is_unknown_to_backup = group.admission == Admission::Restored && record.course.release.is_none();
     let is_held = is_unknown_to_backup && !record.is_unconfigured();
-    Some(if !record.can_run(assigned) {
+    Some(if !record.has_kind_for(assigned) {
         ConfigCondition::WrongKind
+    } else if !record.can_render(assigned) && fleet.assigned_quarantine(group).is_none() {
+        ConfigCondition::CannotRender
     } else if fleet.assigned_quarantine(group).is_some() {
         ConfigCondition::Quarantined
     } else if open.is_some_and(|open| open.state == RolloutState::Running || !is_held) {

@@ -283,8 +283,8 @@ async fn push_config(server: &AgentServer, fleet: &Fleet, dispatch: DispatchId, 
         attempt.resolve();
         return;
     }
-    let desired = fleet.agent(uid).and_then(|record| fleet.desired(record).version);
-    let Some(version) = desired else {
+    let desired = fleet.agent(uid).and_then(|record| Some(record.hash_of(&fleet.desired(record).version?)));
+    let Some(hash) = desired else {
         fail(server, dispatch, uid, DeliveryError::NothingAssigned);
         attempt.resolve();
         return;
@@ -292,7 +292,7 @@ async fn push_config(server: &AgentServer, fleet: &Fleet, dispatch: DispatchId, 
     match agent.push_config(InstructionId(dispatch.0)) {
         // After a crash between the write and the mark, the push is repeated.
         Ok(()) => {
-            let took_effect = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
+            let took_effect = mark_sent(server, dispatch, uid, fence, Some(hash)).await;
             if took_effect == Some(true) {
                 record_dispatch_age(server, dispatch);
             }

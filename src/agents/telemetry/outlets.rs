@@ -1,41 +1,44 @@
-//! A cache of the outlets of releases: the destinations of their exporters, and their settings for own metrics.
+//! A cache of the outlets of agents' files: the destinations of their exporters, and their settings for own metrics.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
+use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Outlets};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::ReleaseId;
+use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::records::{AgentRecord, Release};
 use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::offers::read_files;
 use crate::server::AgentServer;
 
-/// The maximum number of cached releases. A group runs one or two at a time.
-const RELEASES_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the number is not zero");
+/// The maximum number of cached combinations. A group without parts has one or two at a time.
+const COMBINATIONS_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the number is not zero");
 
-/// The outlets by release.
+/// The outlets by [combination](AgentRecord::combination_of).
 #[derive(Debug)]
 pub(super) struct OutletCache {
-    cached: Mutex<LruCache<ReleaseId, Arc<Outlets>>>,
-    /// The releases that [`load_requested`] will load.
-    requested: Mutex<BTreeSet<ReleaseId>>,
+    cached: Mutex<LruCache<ConfigHash, Arc<Outlets>>>,
+    /// The combinations that [`load_requested`] will load, each with one of its agents.
+    requested: Mutex<BTreeMap<ConfigHash, InstanceUid>>,
 }
 
 impl Default for OutletCache {
     fn default() -> Self {
-        Self { cached: Mutex::new(LruCache::sparse(RELEASES_MAX)), requested: Mutex::default() }
+        Self { cached: Mutex::new(LruCache::sparse(COMBINATIONS_MAX)), requested: Mutex::default() }
     }
 }
 
 impl OutletCache {
-    /// Returns the outlets of a release if they are cached, and requests them otherwise.
-    pub(super) fn get_or_request(&self, id: ReleaseId) -> Option<Arc<Outlets>> {
-        let cached = self.cached.lock().get(&id).cloned();
-        self.requested.lock().extend(cached.is_none().then_some(id));
+    /// Returns the outlets of an agent if they are cached, and requests them otherwise.
+    pub(super) fn get_or_request(&self, fleet: &Fleet, agent: &AgentRecord) -> Option<Arc<Outlets>> {
+        let combination = agent.combination_of(&release_of(fleet, agent)?.reference);
+        let cached = self.cached.lock().get(&combination).cloned();
+        self.requested.lock().extend(cached.is_none().then_some((combination, agent.uid)));
         cached
     }
 }
@@ -43,24 +46,27 @@ impl OutletCache {
 /// Loads the outlets that were requested since the last call.
 pub(super) async fn load_requested(server: &AgentServer, fleet: &Fleet) {
     let requested = std::mem::take(&mut *server.telemetry.outlets.requested.lock());
-    for id in requested {
-        load(server, fleet, Some(id)).await;
+    for agent in requested.into_values().filter_map(|uid| fleet.agent_record(uid)) {
+        load(server, fleet, agent).await;
     }
 }
 
-/// Returns the outlets of a release. They are empty if its files are gone or cannot be read.
-pub(super) async fn load(server: &AgentServer, fleet: &Fleet, id: Option<ReleaseId>) -> Arc<Outlets> {
-    let Some(id) = id else { return Arc::default() };
-    let cache = &server.telemetry.outlets.cached;
-    if let Some(outlets) = cache.lock().get(&id) {
+/// Returns the outlets of an agent. They are empty if it has no release, or the files are gone or cannot be read.
+pub(super) async fn load(server: &AgentServer, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
+    let Some(release) = release_of(fleet, agent) else { return Arc::default() };
+    let (cache, combination) = (&server.telemetry.outlets.cached, agent.combination_of(&release.reference));
+    if let Some(outlets) = cache.lock().get(&combination) {
         return Arc::clone(outlets);
     }
     let reading = async {
-        let hash = fleet.release(id)?.reference.hash;
-        let files = read_files(hash, &server.consensus).await.ok()?;
+        let files = read_files(Layer::of_agent(release, agent), &server.consensus).await.ok()?;
         heavy(move || destinations::outlets(&files)).await.ok()
     };
     let Some(outlets) = reading.await.map(Arc::new) else { return Arc::default() };
-    cache.lock().put(id, Arc::clone(&outlets));
+    cache.lock().put(combination, Arc::clone(&outlets));
     outlets
+}
+
+fn release_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<Release>> {
+    fleet.release(agent.course.release?).or_else(|| fleet.release(fleet.release_of(agent)?))
 }

@@ -190,8 +190,8 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let release = record.course.release;
-        let process = Process { start: sample.start, release, outlets: outlets::load(server, &fleet, release).await };
+        let outlets = outlets::load(server, &fleet, record).await;
+        let process = Process { start: sample.start, release: record.course.release, outlets };
         let counts = server.telemetry.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
@@ -231,7 +231,7 @@ pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) ->
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let outlets = || server.telemetry.outlets.get_or_request(record.course.release?);
+            let outlets = || server.telemetry.outlets.get_or_request(fleet, record);
             digest.standings.push((*uid, watched.standing(now, outlets)));
             watched.add_to(&mut digest.figures, *uid, now);
             true
@@ -258,7 +258,7 @@ pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -
 /// Returns the figures of one agent.
 pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Option<AgentFigures> {
     let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
-    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?.course.release).await;
+    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?).await;
     server.telemetry.tracks.read(uid, |watched| AgentFigures {
         standing: watched.standing(now, || Some(outlets)),
         report: watched.track.report(now),

@@ -1,11 +1,12 @@
 //! Takes the readings of the data gate beside the rounds of the duty, so that a slow owner delays no step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::tasks;
+use ampora_collector::composition::Layer;
 use ampora_collector::reception;
 use ampora_flow::{PerSignal, Signal};
 use ampora_raft::ids::{ConfigHash, RolloutId};
@@ -21,13 +22,13 @@ use crate::telemetry::evidence;
 /// The number of rollouts whose owners are asked at the same time.
 const CONCURRENT_MAX: usize = 16;
 
-/// The number of pairs of releases whose comparison is remembered.
+/// The number of pairs of combinations whose comparison is remembered.
 const COMPARISONS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).unwrap();
 
 /// The latest reading of each rollout.
 pub(super) type Readings = BTreeMap<RolloutId, DataReading>;
 
-/// For pairs of an earlier and a new release: the signals that they receive differently.
+/// For pairs of an earlier and a new combination: the signals that they receive differently.
 type Comparisons = LruCache<[ConfigHash; 2], PerSignal<bool>>;
 
 /// Keeps `readings` current for the samples of the latest census. Returns when their sender is dropped.
@@ -77,16 +78,18 @@ async fn take(server: &Arc<AgentServer>, samples: &[DataSample], comparisons: &m
     join_all(read).await.into_iter().collect()
 }
 
-/// Returns the signals that the new release receives differently from any release that its agents ran before.
+/// Returns the signals that the agents on the new release receive differently than with the releases that they ran before.
 async fn touched_signals(server: &AgentServer, sample: &DataSample, known: &mut Comparisons) -> PerSignal<bool> {
-    let mut touches = PerSignal::default();
-    for earlier in sample.earlier_releases() {
-        let earlier = server.consensus.view().fleet.release(earlier).map(|release| release.reference.hash);
-        let Some(pair) = earlier.map(|earlier| [earlier, sample.rollout.to.hash]) else {
+    let (mut touches, mut seen) = (PerSignal::default(), BTreeSet::new());
+    let fleet = server.consensus.view().fleet.clone();
+    for (uid, earlier) in sample.earlier_releases() {
+        let releases = fleet.release(earlier).zip(fleet.release(sample.rollout.to.id));
+        let Some((agent, releases)) = fleet.agent(uid).zip(releases.map(<[_; 2]>::from)) else {
             continue;
         };
-        if !known.contains(&pair) {
-            match compare(server, pair).await {
+        let pair = releases.map(|release| agent.combination_of(&release.reference));
+        if seen.insert(pair) && !known.contains(&pair) {
+            match compare(server, releases.map(|release| Layer::of_agent(release, agent))).await {
                 Ok(changed) => drop(known.put(pair, changed)),
                 Err(error) => tracing::warn!(error = format!("{error:#}"), "cannot compare the receivers of releases"),
             }
@@ -98,7 +101,7 @@ async fn touched_signals(server: &AgentServer, sample: &DataSample, known: &mut 
     touches
 }
 
-async fn compare(server: &AgentServer, [earlier, new]: [ConfigHash; 2]) -> anyhow::Result<PerSignal<bool>> {
+async fn compare(server: &AgentServer, [earlier, new]: [Vec<Layer>; 2]) -> anyhow::Result<PerSignal<bool>> {
     let (earlier, new) = (read_files(earlier, &server.consensus).await?, read_files(new, &server.consensus).await?);
     let changed = tasks::heavy(move || reception::differs(&earlier, &new, Signal::ALL.map(Signal::name))).await?;
     let [traces, metrics, logs] = changed;

@@ -1,10 +1,12 @@
 //! The `rollout` duty: takes the census of the open rollouts, and proposes the steps that the planner derives from it.
+//! It also moves temporary parts.
 //!
 //! The duty is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.
 
 mod data_readings;
 pub mod quarantine_log;
+mod temporary_parts;
 mod transitions;
 pub mod webhook;
 
@@ -15,6 +17,7 @@ use ampora_raft::fleet::limits::ROLLOUT_MOVES_MAX;
 use ampora_raft::proposal::{MoveRollouts, RolloutMove};
 use ampora_rollouts::census::{Census, Censuses};
 use ampora_rollouts::data_gate::DataSample;
+use ampora_rollouts::overlays::{self, OverlayPlanner};
 use ampora_rollouts::planner::{Now, plan};
 use ampora_time::FleetTime;
 use tokio::sync::watch;
@@ -64,6 +67,7 @@ async fn run_rounds(
     let server = lease.server().clone();
     let mut duty = Duty { lease, started_at: server.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
     let mut quarantine_log = QuarantineTracker::default();
+    let mut overlay_planner = OverlayPlanner::default();
     let mut transitions = Transitions::new(&server.consensus.view().fleet);
     loop {
         let view = server.consensus.view();
@@ -76,9 +80,18 @@ async fn run_rounds(
         for census in &mut censuses {
             census.data_reading = readings.borrow().get(&census.rollout.id).cloned();
         }
+        let has_overlays = overlays::are_in_use(&view.fleet);
+        let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
         let census_time = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
-        let check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
+        let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
+        if has_overlays {
+            temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, (&view.fleet, &outdated), now).await;
+            check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
+        } else {
+            overlay_planner = OverlayPlanner::default();
+        }
+        drop(outdated);
         drop(view);
         tokio::time::sleep(ROUND_PAUSE.max(census_time.saturating_mul(PAUSE_FACTOR))).await;
         let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(server.consensus.fleet_time())));
