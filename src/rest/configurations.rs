@@ -5,7 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::changes::{ChangeQuery, Effect};
 use crate::checks::Finding;
+use crate::data_gate::ExpectedDrop;
 use crate::paging::PageQuery;
 
 endpoints! {
@@ -22,6 +24,9 @@ endpoints! {
         query(UploadQuery) body(NewVersion) -> CreatedVersion;
     /// Get a version and its files
     SHOW_VERSION = GET "/api/v1/configurations/{name}/versions/{version}" query(VersionQuery) -> VersionWithFiles;
+    /// Move every group that uses a configuration to its newest version
+    ROLL_OUT_CONFIGURATION = POST "/api/v1/configurations/{name}/rollout"
+        query(ChangeQuery) body(NewestRollout) -> MovedGroups;
     /// Compare two versions
     DIFF_VERSIONS = GET "/api/v1/configurations/{name}/diff" query(DiffQuery) -> VersionDiff;
 }
@@ -142,7 +147,35 @@ pub struct ConfigurationUser {
     /// The number of members in the group.
     pub agents: usize,
     pub group: Arc<str>,
+    /// Whether the group uses the configuration as a part. Omitted if it does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub part: bool,
     /// The version that is assigned.
+    pub version: u32,
+}
+
+/// A request to move every group that uses a configuration, also as a part, to its newest version.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewestRollout {
+    /// Moves the groups even if connected agents lack components, instead of failing with 409 `components_missing`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_missing: bool,
+    /// The data that the change is meant to drop, so that the data gate does not count it as lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_drop: Option<ExpectedDrop>,
+}
+
+/// The groups that were moved to the newest version of a configuration.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct MovedGroups {
+    pub dry_run: bool,
+    pub effect: Effect,
+    /// The groups that used an older version.
+    pub groups: Vec<Arc<str>>,
+    /// The name of the configuration.
+    pub name: Arc<str>,
+    /// The number of its newest version.
     pub version: u32,
 }
 

@@ -97,6 +97,9 @@ pub struct PutGroup {
     #[schema(value_type = Option<Assignment>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub configuration: Option<Option<Assignment>>,
+    /// Replaces all parts, also the temporary ones: at most 32. A change of the others is rolled out like a new version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Vec<Part>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pace: Option<Pace>,
     /// The plan that every later change of the group follows, or null to follow `pace`.
@@ -142,6 +145,28 @@ pub struct Assignment {
     /// The version number. Defaults to the currently newest version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+}
+
+/// A configuration that a group adds to its own.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// The name of the configuration.
+    pub name: String,
+    /// The version number. In a request, it defaults to the currently newest version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
+    /// Selects the members that get the part. Defaults to all.
+    #[schema(format = "ampora-selector")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// Lets its values replace different earlier ones, instead of failing with 422 `parts_conflict`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub r#override: bool,
+    /// The end of a temporary part, in RFC 3339. Such a part comes and goes by slow start, apart from any rollout.
+    #[schema(format = DateTime)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
 }
 
 /// Distinguishes a null field from an absent one.
@@ -202,6 +227,9 @@ pub struct Group {
     /// The version that is being rolled out.
     pub next: Option<GroupVersion>,
     pub pace: Pace,
+    /// The parts of the assigned version in the order in which they are merged, followed by the temporary ones.
+    #[serde(default)]
+    pub parts: Vec<Part>,
     /// The standing plan, which takes precedence over `pace`.
     pub plan: Option<GroupPlan>,
     /// The previously settled version, which `revert` restores.
@@ -297,18 +325,25 @@ pub struct DeleteDryRun {
     pub would_change: WouldChange,
 }
 
-/// A version by name, number and hash.
+/// A version by name, number and hash, with its parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupVersion {
     pub hash: String,
     pub name: Arc<str>,
+    /// The parts, each as `NAME@VERSION`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
     pub version: u32,
 }
 
 impl fmt::Display for GroupVersion {
-    /// Writes `NAME@VERSION`.
+    /// Writes `NAME@VERSION`, and `+NAME@VERSION` for each part. A long list of parts is only counted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.name, self.version)
+        write!(f, "{}@{}", self.name, self.version)?;
+        match self.parts.len() {
+            0..=3 => self.parts.iter().try_for_each(|part| write!(f, "+{part}")),
+            count => write!(f, " with {count} parts"),
+        }
     }
 }
 

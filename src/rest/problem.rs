@@ -154,6 +154,8 @@ codes! {
     Overloaded = "overloaded", SERVICE_UNAVAILABLE, true, "the node is overloaded";
     /// Only the node that owns an agent has its flow and its log. Retry when the agent has moved to another node.
     OwnerUnavailable = "owner_unavailable", SERVICE_UNAVAILABLE, true, "the agent's node does not answer";
+    /// A group's configuration and parts give different values to one setting. `detail` names both files and lines.
+    PartsConflict = "parts_conflict", UNPROCESSABLE_ENTITY, false, "the parts conflict";
     /// The body exceeds the size limit.
     PayloadTooLarge = "payload_too_large", PAYLOAD_TOO_LARGE, false, "the body is too large";
     /// The peer listener cannot be opened, or has no address to advertise to other nodes.

@@ -76,10 +76,12 @@ impl From<ChangeError> for Problem {
             }
             ChangeError::Content { errors, .. } => (Code::ValidationFailed, errors),
             ChangeError::VariablesMissing { version, names, .. } => {
-                let describe =
-                    |name| at("/variables", format!("{version} uses the variable {name}, which is not defined"));
+                let describe = |(name, place)| {
+                    at("/variables", format!("{version} uses the variable {name} on {place}, and it is not defined"))
+                };
                 (Code::VariablesMissing, names.iter().map(describe).collect())
             }
+            ChangeError::PartsConflict { .. } => (Code::PartsConflict, vec![at("/parts", &detail)]),
             ChangeError::ComponentsMissing { missing, .. } => {
                 (Code::ComponentsMissing, missing.iter().map(describe_missing).collect())
             }

@@ -4,6 +4,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_raft::records::{AgentUpdate, ConfigStatus};
 use ampora_rollouts::census::Censuses;
+use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_rollouts::planner::{Now, plan};
 
 use super::TestApp;
@@ -18,6 +19,15 @@ impl TestApp {
         let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since: now.fleet_time };
         let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);
         self.apply(MoveRollouts { moves: moves.collect() }.into());
+    }
+
+    /// Lets the planner move temporary parts once.
+    pub(crate) fn plan_overlays(&self, planner: &mut OverlayPlanner) {
+        let (fleet, now) = (self.memory.view().fleet, self.memory.now());
+        let outdated: Vec<_> = fleet.agents(None).filter(|agent| !fleet.has_due_parts(agent)).map(|it| &**it).collect();
+        for moves in planner.plan(&fleet, &outdated, (now.fleet_time, Some(now.wall_time))) {
+            self.apply(moves.into());
+        }
     }
 
     /// Takes a step in the open rollout of a group, whether it is due or not.
@@ -45,7 +55,8 @@ impl TestApp {
     pub(crate) fn answer_offers(&self, agents: &[InstanceUid], status: ConfigStatus, error: &str) {
         for uid in agents {
             let fleet = self.memory.view().fleet;
-            let hash = fleet.desired(fleet.agent(*uid).unwrap()).version.unwrap().hash;
+            let agent = fleet.agent(*uid).unwrap();
+            let hash = agent.hash_of(&fleet.desired(agent).version.unwrap());
             self.report(*uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
             self.report_config(*uid, &hash.to_string(), status, error);
         }

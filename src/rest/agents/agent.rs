@@ -105,7 +105,7 @@ pub struct AgentConfig {
     pub reported_hash: Option<String>,
     #[schema(value_type = ConfigStatus)]
     pub status: OrOther<ConfigStatus>,
-    /// The last error reported for the desired hash.
+    /// The last error reported for the desired hash, or the reason why the files cannot be rendered.
     pub error: Arc<str>,
     /// The hash of the body that `/effective-config` returns.
     pub effective_hash: Option<String>,

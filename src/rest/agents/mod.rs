@@ -1,12 +1,14 @@
 //! `/agents`: the agents of the fleet, and what they have reported.
 
 mod agent;
+mod desired;
 mod history;
 mod list;
 mod reports;
 mod states;
 
 pub use self::agent::*;
+pub use self::desired::*;
 pub use self::history::*;
 pub use self::list::*;
 pub use self::reports::*;
@@ -25,6 +27,8 @@ endpoints! {
     FORGET_AGENT = DELETE "/api/v1/agents/{uid}";
     /// Get the effective configuration of an agent
     SHOW_EFFECTIVE_CONFIG = GET "/api/v1/agents/{uid}/effective-config" query(BodyQuery) -> EffectiveConfig;
+    /// Get the configuration that an agent should run, with the origin of each line
+    SHOW_DESIRED_CONFIG = GET "/api/v1/agents/{uid}/desired-config" -> DesiredConfig;
     /// Get the health of an agent and its components
     SHOW_AGENT_HEALTH = GET "/api/v1/agents/{uid}/health" query(BodyQuery) -> HealthTree;
     /// Get the available components of an agent

@@ -32,6 +32,8 @@ closed_enum! {
         Failed = "failed",
         /// The agent is not offered the version of its group, because that failed on too many agents.
         Quarantined = "quarantined",
+        /// The agent keeps what it runs, because it lacks a label that its files need, or its parts conflict.
+        CannotRender = "cannot_render",
         /// The agent has confirmed the desired version, but its effective configuration lacks some of its pipelines.
         Diverged = "diverged",
         /// The agent has not confirmed the desired version yet.

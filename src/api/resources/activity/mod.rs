@@ -29,11 +29,13 @@ const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
 
 /// The actions that are fleet events rather than operator changes, as pairs of the name in audit records and the name
 /// in API responses.
-const EVENT_ACTIONS: [(&str, &str); 9] = [
+const EVENT_ACTIONS: [(&str, &str); 11] = [
     ("backup.save", "backup.saved"),
     ("group.quarantine", "group.quarantined"),
     ("node.down", "node.down"),
     ("node.up", "node.up"),
+    ("part.expired", "part.expired"),
+    ("part.failed", "part.failed"),
     ("rollout.failed", "rollout.failed"),
     ("rollout.gate_paused", "rollout.gate_paused"),
     ("rollout.rolled_back", "rollout.rolled_back"),

@@ -8,6 +8,7 @@ use ampora_raft::fleet::Desired;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, EXITED_MARKER, Gate};
 use ampora_rest::agents::ConfigCondition;
+use ampora_view::redact;
 
 /// Part of the supervisor's error when its collector did not become healthy in time.
 const TIMEOUT_MARKER: &str = "apply timeout exceeded";
@@ -73,6 +74,14 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
     }
 }
 
+/// Returns the redacted reason why the release of an agent's group cannot be rendered for the agent.
+pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<String> {
+    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let missing = record.missing_label(assigned).map(|key| format!("the agent lacks the label {key}"));
+    let reason = missing.or_else(|| Some(record.render_error(assigned)?.to_string()))?;
+    Some(redact::text(&reason).into_owned())
+}
+
 /// Returns a suggested action, given the agent's redacted error.
 pub(super) fn hint(
     condition: ConfigCondition,
@@ -93,6 +102,10 @@ pub(super) fn hint(
         ConfigCondition::WrongKind => {
             "the configuration of the group is made for another kind of agent, so this agent keeps what it has: give it \
              a group of its own"
+        }
+        ConfigCondition::CannotRender => {
+            "the files of the group cannot be made for this agent, so it keeps what it runs: change its labels with \
+             `ampora agents label`, or change the parts or defaults of the group"
         }
         ConfigCondition::Diverged => {
             "the agent confirmed the configuration, but reports that it runs without some of its pipelines or \

@@ -6,6 +6,7 @@ mod body_tests;
 mod counts;
 #[cfg(test)]
 mod course_tests;
+mod desired_config;
 pub(super) mod failure;
 pub(crate) mod faults;
 pub(crate) mod filter;
@@ -86,6 +87,7 @@ fn routes() -> Vec<Route> {
         report_route(Route::new(SHOW_EFFECTIVE_CONFIG, VIEWER, effective_config)).returns(200, "The reported files"),
         report_route(Route::new(SHOW_AGENT_HEALTH, VIEWER, health)).returns(200, "The health tree"),
         report_route(Route::new(SHOW_COMPONENTS, VIEWER, components)).returns(200, "The reported components"),
+        desired_config::route(),
         log_stream::route(),
         Route::new(LIST_AGENT_HISTORY, VIEWER, history::history)
             .description(

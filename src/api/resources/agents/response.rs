@@ -139,11 +139,13 @@ impl<'a> AgentPresenter<'a> {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
         let why = config_condition(record, &desired, &self.view.fleet, state);
-        let error = redact::shared(config_error(record, desired.has_failed));
-        let is_error_current =
-            desired.has_failed || version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
+        let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
+        let error = render_error.map_or_else(|| redact::shared(config_error(record, desired.has_failed)), Arc::from);
+        let is_error_current = why == ConfigCondition::CannotRender
+            || desired.has_failed
+            || version.is_none_or(|version| record.has_refused(version));
         AgentConfig {
-            desired_hash: version.map(|version| version.hash.to_string()),
+            desired_hash: version.map(|version| record.hash_of(version).to_string()),
             desired: version.map(desired_version),
             withheld: withheld(record, &desired).map(desired_version),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),

@@ -58,6 +58,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::RolloutOpen,
                 Code::StageEmpty,
                 Code::TooManyAffected,
+                Code::PartsConflict,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
                 Code::VersionQuarantined,

@@ -186,10 +186,7 @@ fn count_agent(counts: &mut AgentCounts, view: &View, record: &AgentRecord, stat
     *count += 1;
     // The latest status is not enough: a supervisor also reports APPLIED after it has rolled back, and while its
     // collector crashes. So also check whether the desired version failed earlier.
-    let is_desired = |hash| {
-        let desired = view.fleet.desired(record).version;
-        desired.is_some_and(|version| version.hash == hash)
-    };
+    let is_desired = |hash| view.fleet.desired(record).version.is_some_and(|release| record.hash_of(&release) == hash);
     let has_failed = record.config.status == ConfigStatus::Failed || record.config.failed_hash.is_some_and(is_desired);
     counts.config_failed += usize::from(has_failed);
 }

@@ -4,8 +4,9 @@ mod delete;
 mod diff;
 mod draft;
 mod response;
+mod rollout;
 mod routes;
-mod secret_variables;
+pub(crate) mod secret_variables;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -19,8 +20,10 @@ use ampora_changes::names::validate_name;
 use ampora_changes::versions::{
     Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
+use ampora_collector::files::holds_for_part;
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, ReleaseId};
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
@@ -75,17 +78,24 @@ async fn list(
 pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
-        if let Some(version) = &group.assigned {
-            let usage = ConfigurationUser {
-                agents: index.count_members(&group.name),
-                group: Arc::clone(&group.name),
-                version: version.version,
-            };
-            let entry = groups.entry(Arc::clone(&version.configuration));
-            entry.or_default().push(usage);
+        let of_release =
+            group.assigned.iter().flat_map(|release| release.versions()).map(|(name, number, _)| (name, number));
+        let temporary = group.temporary.iter().map(|it| (&it.part.configuration, it.part.version));
+        for (position, (name, version)) in of_release.chain(temporary).enumerate() {
+            let users = groups.entry(Arc::clone(name)).or_default();
+            if users.last().is_none_or(|last| last.group != group.name) {
+                let (agents, part) = (index.count_members(&group.name), position > 0 || group.assigned.is_none());
+                users.push(ConfigurationUser { agents, group: Arc::clone(&group.name), part, version });
+            }
         }
     }
     groups
+}
+
+/// Returns `true` if a group merges a configuration with others, so that it need not be complete.
+fn is_merged(fleet: &Fleet, name: &str) -> bool {
+    let with_parts = fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|it| !it.parts().is_empty());
+    with_parts.flat_map(|release| release.versions()).any(|(used, ..)| **used == *name)
 }
 
 /// `GET /configurations/{name}`: the summary and a page of its versions, newest first.
@@ -209,7 +219,10 @@ async fn create(
 ) -> Result<Response, Problem> {
     let name = validate_name(&name, "/path/name")?;
     let Upload { files, comment, allow_empty } = upload::parse_upload(&write, query)?;
-    let findings = validate_files(&files, allow_empty).await?;
+    let mut findings = validate_files(&files, allow_empty).await?;
+    if is_merged(&api.backend.view().fleet, &name) {
+        findings.retain(holds_for_part);
+    }
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;

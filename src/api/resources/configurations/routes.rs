@@ -7,7 +7,7 @@ use ampora_rest::configurations::{
 };
 use serde_json::json;
 
-use super::{create, delete, diff, draft, list, show, version};
+use super::{create, delete, diff, draft, list, rollout, show, version};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
@@ -55,6 +55,7 @@ fn routes() -> Vec<Route> {
             .with_proposal_errors()
             .returns(200, "The differences by file")
             .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
+        rollout::route(),
         describe_upload(Route::write(PUT_CONFIGURATION, OPERATOR, create)),
         describe_upload(Route::write(CREATE_VERSION, OPERATOR, create)),
     ]);

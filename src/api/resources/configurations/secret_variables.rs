@@ -10,7 +10,7 @@ use ampora_view::redact::Certainty;
 
 /// Masks each value that contains special characters and is used where the files expect a secret. Other secret values
 /// are left to the redaction of the rendered files.
-pub(super) fn mask(files: &Files, values: &mut Variables) {
+pub(crate) fn mask(files: &Files, values: &mut Variables) {
     let secret_names = secret_variables(files, values, Certainty::Possible);
     for (name, value) in values {
         let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));

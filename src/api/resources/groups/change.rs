@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
+use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{ChangeRequest, OnMissing};
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{Assign, Edit};
@@ -35,9 +36,11 @@ pub(super) async fn put(
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
     let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
+    let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
     let mut request = ChangeRequest::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
+    request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
 }
 
@@ -119,9 +122,10 @@ async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()
         }
         Ran::Made(made) => {
             let view = api.backend.view();
-            // An outcome has no variables, because it is stored.
+            // An outcome has no variables and no temporary parts, because it is stored.
             let variables = view.fleet.variables(name).clone();
-            let group = Group { variables, ..Arc::unwrap_or_clone(made.outcome.group.ok_or_else(unknown)?) };
+            let temporary = view.fleet.group(name).map(|group| group.temporary.clone()).unwrap_or_default();
+            let group = Group { variables, temporary, ..Arc::unwrap_or_clone(made.outcome.group.ok_or_else(unknown)?) };
             let body = detailed_body(api, &view, &group, role).await;
             let status = if made.outcome.created { StatusCode::CREATED } else { StatusCode::OK };
             Ok(with_etag(status, rest::Group { effect: Some(made.effect), ..body }))

@@ -8,8 +8,10 @@ use ampora_raft::records::{ConfigKind, Group, ReleaseRef};
 pub(super) async fn warning(fleet: &Fleet, group: &Group) -> Option<String> {
     let version = fleet.target_release(group)?;
     let mut unable = 0;
-    visit_members(fleet, &group.name, |agent| unable += usize::from(agent.accepts_config() && !agent.can_run(version)))
-        .await;
+    visit_members(fleet, &group.name, |agent| {
+        unable += usize::from(agent.accepts_config() && !agent.has_kind_for(version))
+    })
+    .await;
     wrong_kind_warning(version, unable)
 }
 

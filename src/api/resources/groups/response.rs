@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::{group_version, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
+use ampora_changes::parts::parts_body;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan};
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
@@ -35,6 +36,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         name: group.name.clone(),
         next: group.next().map(group_version),
         pace: pace_name(group.pace),
+        parts: parts_body(group),
         plan: group.plan.as_deref().map(plan_body),
         previous: group.previous.as_ref().map(group_version),
         priority: group.priority,
@@ -65,7 +67,8 @@ fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
     if role == Role::Viewer {
         group.selector = redact::selector(&group.selector);
         let stages = group.plan.iter_mut().flat_map(|plan| &mut plan.stages);
-        for selector in stages.filter_map(|stage| stage.selector.as_mut()) {
+        let of_parts = group.parts.iter_mut().filter_map(|part| part.selector.as_mut());
+        for selector in stages.filter_map(|stage| stage.selector.as_mut()).chain(of_parts) {
             *selector = redact::selector(&selector.as_str().into()).to_string();
         }
         // Redact all values, because any variable may hold a password, whatever its name.

@@ -11,7 +11,9 @@ mod changes;
 mod components;
 mod content;
 mod kinds;
+mod parts;
 mod plans;
+mod temporary_parts;
 mod variables;
 
 async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {
@@ -42,6 +44,7 @@ async fn group_has_all_fields_and_current_counts() {
         "priority": 10,
         "configuration": reference,
         "pace": "all-at-once",
+        "parts": [],
         "plan": null,
         "latest_rollout": rollouts["items"][0]["id"],
         "revision": group["revision"],

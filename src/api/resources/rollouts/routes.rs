@@ -84,6 +84,7 @@ fn start_route() -> Route {
             Code::RegionUnreachable,
             Code::StageEmpty,
             Code::TooManyAffected,
+            Code::PartsConflict,
             Code::VariablesMissing,
             Code::VersionNotFound,
             Code::VersionQuarantined,

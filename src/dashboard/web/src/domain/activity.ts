@@ -98,6 +98,8 @@ const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> =
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
   'rollout.rolled_back': { text: (target) => `${target} was rolled back`, tone: 'warn' },
   'rollout.failed': { text: (target) => `The rollback of ${target} left agents stranded`, tone: 'bad' },
+  'part.expired': { text: (target) => `The temporary part ${target} ended`, tone: 'ok' },
+  'part.failed': { text: (target) => `The temporary part ${target} failed and was removed`, tone: 'warn' },
   'backup.saved': { text: () => 'A scheduled backup was stored', tone: 'ok' },
   'node.down': { text: (target) => `Node ${target} stopped answering`, tone: 'bad' },
   'node.up': { text: (target) => `Node ${target} is back`, tone: 'ok' },
