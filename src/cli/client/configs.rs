@@ -1,6 +1,7 @@
 //! `ampora configs`: manages configurations and their immutable versions.
 
 mod diff;
+mod rollout;
 pub(super) mod upload;
 
 use std::path::PathBuf;
@@ -52,6 +53,14 @@ Examples:
   ampora configs diff edge 2 3
   ampora configs diff edge 2 newest | less")]
     Diff(diff::DiffArgs),
+    /// Move every group that uses a configuration, also as a part, to its newest version
+    #[command(after_help = "\
+The groups change together, and each follows its own plan.
+
+Examples:
+  ampora configs rollout export-logs --dry-run
+  ampora configs rollout export-logs")]
+    Rollout(rollout::RolloutArgs),
     /// Delete a configuration that no group uses, with all its versions
     Delete {
         /// Configuration
@@ -150,6 +159,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
             context.show_list(&reply, VERSIONS)
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
+        ConfigsCommand::Rollout(args) => rollout::run(context, args).await,
         ConfigsCommand::Delete { name } => {
             client.call(DELETE_CONFIGURATION.at([&name])).await?;
             show_deleted(context, name)

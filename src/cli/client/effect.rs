@@ -150,7 +150,7 @@ mod tests {
     }
 
     fn started(group: &str, plan: RolloutPlan) -> StartedRollout {
-        let to = GroupVersion { hash: String::new(), name: "edge".into(), version: 4 };
+        let to = GroupVersion { parts: Vec::new(), hash: String::new(), name: "edge".into(), version: 4 };
         StartedRollout { group: group.into(), plan, to, starts_at: None, plan_of: None }
     }
 

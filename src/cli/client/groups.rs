@@ -2,6 +2,7 @@
 
 mod actions;
 mod empty;
+pub(super) mod parts;
 mod variables;
 
 use std::path::PathBuf;
@@ -39,6 +40,8 @@ Examples:
   ampora groups put dev --selector env=dev --config edge
   ampora groups put prod --selector 'env in (prod,staging), !legacy' --priority 10 --config edge@3
   ampora groups put prod --var gateway=otel.eu.example:4317
+  ampora groups put prod --part export-logs --part nginx:app=nginx
+  ampora groups put prod --part verbose+override:region=eu --for 1h
   ampora groups put prod --stages 10,50,100 --soak 30m
   ampora groups put gateways --telemetry on --address otel.eu.example
   ampora groups put prod --config edge@4 --dry-run
@@ -127,6 +130,8 @@ pub struct PutArgs {
     no_plan: bool,
     #[command(flatten)]
     variables: variables::VariableArgs,
+    #[command(flatten)]
+    parts: parts::PartArgs,
     /// Whether the collectors send their own metrics, which `ampora flow` and the data gate need. A switch is rolled
     /// out like a version, and restarts them; `on` closes their port 8888 [default: off]
     #[arg(long, value_name = "on|off", value_parser = one_of(Telemetry::ALL, Telemetry::as_str), hide_possible_values = true)]
@@ -207,6 +212,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     // Ignore errors: this request fails if the group does not exist yet.
     let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
     let revision = args.variables.merge_into(&mut body, before.as_ref());
+    let revision = args.parts.merge_into(&mut body, before.as_ref())?.or(revision);
     let query = args.overrides.query(args.effect);
     let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(revision).body(&body)).await?;
     let renderers = match reply.status {
@@ -224,6 +230,7 @@ fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.selector == after.selector
         && before.priority == after.priority
         && before.configuration == after.configuration
+        && before.parts == after.parts
         && before.pace == after.pace
         && before.plan == after.plan
         && before.telemetry == after.telemetry
@@ -231,7 +238,7 @@ fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.variables == after.variables
 }
 
-/// Builds the request body from the options that were given, apart from the variables.
+/// Builds the request body from the options that were given, apart from the variables and the parts.
 fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     let configuration = args.assign.clone().map(|assign| Some(assign.into())).or(args.no_config.then_some(None));
     let plan = args.plan.group_plan()?.map(Some).or(args.no_plan.then_some(None));
@@ -246,10 +253,11 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     // These options alone change the group's open rollout.
     let steers =
         args.drop.expected_drop().is_some() || args.overrides.now.is_some() || args.overrides.replaces().is_some();
-    if !has_setting && !steers && args.variables.is_empty() {
+    if !has_setting && !steers && args.variables.is_empty() && args.parts.is_empty() {
         return Err(ClientError::Usage(
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, \
-             --unset-var, --pace, --stages, --plan, --no-plan, --telemetry, --address and --no-address"
+             --unset-var, --part, --unset-part, --pace, --stages, --plan, --no-plan, --telemetry, --address and \
+             --no-address"
                 .to_owned(),
         ));
     }
@@ -294,6 +302,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         ("priority", cell(group.priority)),
         ("configuration", assigned_text(group)),
     ];
+    lines.extend(parts::lines(group));
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("pace", cell(&group.pace))], plan::lines));
     lines.push(("telemetry", cell(group.telemetry)));
     lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));

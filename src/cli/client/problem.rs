@@ -54,6 +54,7 @@ impl Refusal {
             Some(Code::AgentNotFound) => "`ampora agents list` shows all agents",
             Some(Code::ConfigurationNotFound) => "`ampora configs list` shows all configurations",
             Some(Code::VersionNotFound) => "`ampora configs versions NAME` shows all versions",
+            Some(Code::PartsConflict) => "a part overrides with `ampora groups put GROUP --part NAME+override`",
             Some(Code::VariablesMissing) => "set them with `ampora groups put GROUP --var NAME=VALUE`",
             Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
             Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",

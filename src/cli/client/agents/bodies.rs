@@ -1,6 +1,6 @@
-//! Views of an agent's large reports: effective configuration, health tree and components.
+//! Views of an agent's large reports: effective configuration, health tree and components. Also of its desired configuration.
 
-use ampora_rest::agents::{Components, EffectiveConfig, HealthTree};
+use ampora_rest::agents::{Components, DesiredConfig, DesiredFile, EffectiveConfig, HealthTree};
 use serde_json::{Map, Value};
 
 use super::list::health_text;
@@ -21,6 +21,32 @@ pub(super) const EFFECTIVE_CONFIG: Renderers<EffectiveConfig> = Renderers {
     },
     names: |config| config.files.iter().map(|file| cell(&file.name)).collect(),
 };
+
+/// The view of a desired configuration.
+pub(super) const DESIRED_CONFIG: Renderers<DesiredConfig> = Renderers {
+    text: |config, _| {
+        let heading = match &config.hash {
+            Some(hash) => format!("{}, hash {}\n", cell(config.sources.join("+")), cell(hash)),
+            None => "the agent is offered nothing\n".to_owned(),
+        };
+        let error = config.error.as_ref().map(|error| format!("cannot render: {}\n", cell(error)));
+        heading + &error.unwrap_or_default() + &config.files.iter().map(annotated_text).collect::<String>()
+    },
+    names: |config| config.sources.iter().map(cell).collect(),
+};
+
+/// Formats a file with the origin of each line before it.
+fn annotated_text(file: &DesiredFile) -> String {
+    let origins = file.origins.iter().map(|origin| match &*origin.file {
+        "" => cell(format!("{}:{}", origin.source, origin.line)),
+        name => cell(format!("{}/{name}:{}", origin.source, origin.line)),
+    });
+    let origins: Vec<_> = origins.collect();
+    let width = origins.iter().map(|origin| origin.chars().count()).max().unwrap_or(0);
+    let lines =
+        origins.iter().zip(file.body.lines()).map(|(origin, line)| format!("{origin:width$} | {}\n", escape(line)));
+    lines.collect()
+}
 
 /// The view of a health tree.
 pub(super) const HEALTH: Renderers<HealthTree> = Renderers {

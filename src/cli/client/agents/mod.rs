@@ -2,7 +2,7 @@
 
 use ampora_rest::agents::{
     AgentListQuery, AgentRowList, AgentState, LIST_AGENTS, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS,
-    SHOW_EFFECTIVE_CONFIG,
+    SHOW_DESIRED_CONFIG, SHOW_EFFECTIVE_CONFIG,
 };
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::SHOW_CLUSTER;
@@ -28,6 +28,7 @@ use crate::CliError;
 mod adopt;
 mod bodies;
 mod card;
+mod debug;
 mod flow;
 mod history;
 mod list;
@@ -64,6 +65,13 @@ Examples:
   ampora agents logs web-1
   ampora agents logs web-1 --for 2m --yes")]
     Logs(logs::LogsArgs),
+    /// Switch on debug logs on one host for a while; the start and the end each restart the collector
+    #[command(after_help = "\
+Examples:
+  ampora agents debug web-1
+  ampora agents debug web-1 --for 2h --part debug-exporter
+  ampora agents debug web-1 --end")]
+    Debug(debug::DebugArgs),
     /// Show what happened to an agent, newest first
     #[command(after_help = "\
 Examples:
@@ -200,6 +208,9 @@ struct PartArgs {
     /// Show the effective configuration, with secrets redacted
     #[arg(long)]
     effective_config: bool,
+    /// Show the configuration that the agent should run, with the origin of each line
+    #[arg(long)]
+    desired_config: bool,
     /// Show the health of the agent and its components
     #[arg(long)]
     health: bool,
@@ -219,6 +230,7 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
             show_part(context, args.watch, &uid, SHOW_AGENT_FLOW.at([&uid]), flow::VIEW).await
         }
         AgentsCommand::Logs(args) => logs::run(context, args).await,
+        AgentsCommand::Debug(args) => debug::run(context, args).await,
         AgentsCommand::History(args) => history::run(context, args).await,
         AgentsCommand::Restart(args) => {
             instruct::run(context, RequestedAction::Restart { pace: args.pace }, args.instruct).await
@@ -302,9 +314,11 @@ async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_fi
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let PartArgs { effective_config, health, components } = args.part;
+    let PartArgs { effective_config, desired_config, health, components } = args.part;
     if effective_config {
         show_part(context, args.watch, &uid, SHOW_EFFECTIVE_CONFIG.at([&uid]), bodies::EFFECTIVE_CONFIG).await
+    } else if desired_config {
+        show_part(context, args.watch, &uid, SHOW_DESIRED_CONFIG.at([&uid]), bodies::DESIRED_CONFIG).await
     } else if health {
         show_part(context, args.watch, &uid, SHOW_AGENT_HEALTH.at([&uid]), bodies::HEALTH).await
     } else if components {

@@ -112,22 +112,24 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     context.show(&result.into(), RESULT)
 }
 
-/// Returns the names of the group's variables that hold secrets for the version that the group is assigned.
+/// Returns the names of the group's variables that hold secrets for its version or for one of its parts.
 async fn secret_variables(context: &CommandContext, group: &Group) -> Result<BTreeSet<Arc<str>>, ClientError> {
-    let Some(assigned) = group.configuration.as_ref().filter(|_| !group.variables.is_empty()) else {
-        return Ok(BTreeSet::new());
-    };
+    let own = group.configuration.iter().map(|assigned| (&*assigned.name, assigned.version));
+    let parts = group.parts.iter().filter_map(|part| Some((part.name.as_str(), part.version?)));
+    let versions: BTreeSet<_> = own.chain(parts).filter(|_| !group.variables.is_empty()).collect();
     // Redaction would hide references such as that in `password: a${ampora:b}`.
-    let raw = VersionQuery { raw: Some(true), hash: None };
-    let call = SHOW_VERSION.at([&*assigned.name, &assigned.version.to_string()]).query(&raw);
-    let files = context.client.call(call).await?.body.files;
-    let files = files.iter().map(|file| File {
-        name: file.name.clone(),
-        content_type: file.content_type.clone(),
-        body: file_bytes(file).into(),
-    });
-    let files = Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))?;
-    Ok(plain_secret_variables(&files, &group.variables))
+    let (raw, mut names) = (VersionQuery { raw: Some(true), hash: None }, BTreeSet::new());
+    for (name, number) in versions {
+        let files = context.client.call(SHOW_VERSION.at([name, &number.to_string()]).query(&raw)).await?.body.files;
+        let files = files.iter().map(|file| File {
+            name: file.name.clone(),
+            content_type: file.content_type.clone(),
+            body: file_bytes(file).into(),
+        });
+        let files = Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))?;
+        names.extend(plain_secret_variables(&files, &group.variables));
+    }
+    Ok(names)
 }
 
 impl Export<'_> {
@@ -177,14 +179,10 @@ impl Export<'_> {
         let existing = self.existing.groups.get(&name);
         let path = existing.cloned().unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());
-        let assigned = group.configuration.as_ref();
-        let is_older = assigned.is_some_and(|assigned| newest_versions.get(&*assigned.name) != Some(&assigned.version));
-        let is_pinned = is_older || old_file.as_ref().is_some_and(GroupFile::is_pinned);
-        let pinned = assigned.filter(|_| is_pinned);
-        if let Some(pinned) = pinned {
-            self.pinned.insert((self.validated_name(&pinned.name)?, pinned.version));
+        let file = GroupFile::of(group, old_file.as_ref(), |name, number| newest_versions.get(name) == Some(&number));
+        for (name, number) in file.pinned() {
+            self.pinned.insert((self.validated_name(name)?, number));
         }
-        let file = GroupFile::of(group, pinned.map(|pinned| pinned.version), old_file.as_ref());
         let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_collector::yaml::{self, SyntaxError};
 use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::{Assignment, Group, Pace, PutGroup};
+use ampora_rest::groups::{Assignment, Group, Pace, Part, PutGroup};
 use ampora_rest::rollout_plans::GroupPlan;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::client::configs::upload;
 use crate::client::error::ClientError;
 use crate::client::plan::without_defaults;
 
-/// The maximum file size, which is enough for the longest selector and all variables. It also bounds the expansion of
+/// The maximum file size, which is enough for the longest selector, all parts and all variables. It also bounds the expansion of
 /// YAML aliases.
 const FILE_BYTES_MAX: usize = 32 * 1024;
 
@@ -30,6 +30,8 @@ pub(super) struct GroupFile {
     priority: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
     configuration: Option<AssignedVersion>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    parts: Vec<Part>,
     #[serde(default = "slow_start")]
     pace: Pace,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,15 +95,23 @@ impl GroupFile {
         Ok(GroupFile { plan: file.plan.map(without_defaults), ..file })
     }
 
-    /// Describes a group. `version` is the number to which the file pins it, and `old` is its previous file.
-    pub(super) fn of(group: &Group, version: Option<u32>, old: Option<&GroupFile>) -> GroupFile {
+    /// Describes a group. `old` is its previous file. A version stays pinned, and becomes so unless it `is_newest`.
+    /// Temporary parts are left out.
+    pub(super) fn of(group: &Group, old: Option<&GroupFile>, is_newest: impl Fn(&str, u32) -> bool) -> GroupFile {
+        let pin = |name: &str, number: u32| {
+            let was_pinned = old.is_some_and(|old| old.pinned().any(|(pinned, _)| pinned == name));
+            (was_pinned || !is_newest(name, number)).then_some(number)
+        };
+        let parts = group.parts.iter().filter(|part| part.until.is_none());
+        let parts = parts.map(|part| Part { version: part.version.and_then(|it| pin(&part.name, it)), ..part.clone() });
         GroupFile {
             selector: group.selector.to_string(),
             priority: group.priority,
-            configuration: group
-                .configuration
-                .as_ref()
-                .map(|assigned| AssignedVersion { name: assigned.name.to_string(), version }),
+            configuration: group.configuration.as_ref().map(|assigned| AssignedVersion {
+                name: assigned.name.to_string(),
+                version: pin(&assigned.name, assigned.version),
+            }),
+            parts: parts.collect(),
             pace: group.pace.clone(),
             plan: group.plan.clone().map(without_defaults),
             telemetry: group.telemetry,
@@ -117,9 +127,11 @@ impl GroupFile {
         }
     }
 
-    /// Returns whether the file names a version number. Otherwise it refers to the newest version.
-    pub(super) fn is_pinned(&self) -> bool {
-        self.configuration.as_ref().is_some_and(|assigned| assigned.version.is_some())
+    /// Returns the versions that the file names by number. It refers to the newest versions of all others.
+    pub(super) fn pinned(&self) -> impl Iterator<Item = (&str, u32)> {
+        let own = self.configuration.iter().map(|assigned| (&assigned.name, assigned.version));
+        let parts = self.parts.iter().map(|part| (&part.name, part.version));
+        own.chain(parts).filter_map(|(name, version)| Some((name.as_str(), version?)))
     }
 
     /// Converts the file into a part of the request of `apply`.
@@ -131,6 +143,7 @@ impl GroupFile {
             configuration: Some(
                 self.configuration.map(|AssignedVersion { name, version }| Assignment { name, version }),
             ),
+            parts: Some(self.parts),
             pace: Some(self.pace),
             plan: Some(self.plan),
             telemetry: Some(self.telemetry),

@@ -109,11 +109,12 @@ fn invalid_options_are_rejected() {
 }
 
 fn version(name: &str, version: u32) -> GroupVersion {
-    GroupVersion { hash: format!("hash{version}"), name: name.into(), version }
+    GroupVersion { parts: Vec::new(), hash: format!("hash{version}"), name: name.into(), version }
 }
 
 fn group() -> Group {
     Group {
+        parts: Vec::new(),
         addresses: Vec::new(),
         telemetry: Telemetry::Off,
         affected: 2,

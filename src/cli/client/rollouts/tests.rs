@@ -13,7 +13,7 @@ use crate::client::flow::tests::signals;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 fn rollout() -> Rollout {
-    let version = |version| GroupVersion { hash: String::new(), name: "edge".into(), version };
+    let version = |version| GroupVersion { parts: Vec::new(), hash: String::new(), name: "edge".into(), version };
     let examples = [1, 2].map(Uuid::from_u128).into();
     Rollout {
         applied_index: None,

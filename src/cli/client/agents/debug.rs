@@ -1,0 +1,80 @@
+//! `ampora agents debug`: gives one host a temporary part, by default one that switches on debug logs.
+
+use ampora_rest::agents::SHOW_AGENT;
+use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION};
+use ampora_rest::groups::{PUT_GROUP, Part, PutGroup, SHOW_GROUP};
+use ampora_rest::problem::Code;
+use clap::Args;
+
+use crate::CliError;
+use crate::client::args::parse_name;
+use crate::client::cells::cell;
+use crate::client::effect::{self, Run};
+use crate::client::groups::parts::{end_in, with_parts};
+use crate::client::naming::{AgentName, parse_agent_name};
+use crate::client::output::Renderers;
+use crate::client::problem::Refusal;
+use crate::client::times::parse_seconds;
+use crate::client::{ClientError, CommandContext};
+
+/// The configuration that the command creates, unless it exists.
+const DEFAULT_PART: &str = "debug-logs";
+const DEFAULT_FILE: &str = "service:\n  telemetry:\n    logs:\n      level: debug\n";
+
+/// Arguments of `agents debug`.
+#[derive(Debug, Args)]
+pub struct DebugArgs {
+    /// Agent name, uid or uid prefix; the members of its group that have the same name are included
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
+    agent: AgentName,
+    /// How long the part stays
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_seconds, default_value = "30m")]
+    seconds: u64,
+    /// Configuration to add, whose values override those of the group; the default one is created if necessary
+    #[arg(long, value_name = "NAME", value_parser = parse_name, default_value = DEFAULT_PART)]
+    part: String,
+    /// Remove the part now
+    #[arg(long, conflicts_with = "seconds")]
+    end: bool,
+}
+
+pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(), CliError> {
+    let client = &context.client;
+    let agent = client.call(SHOW_AGENT.at([&args.agent.uid(context).await?])).await?.body;
+    let name = cell(&agent.name);
+    let group =
+        agent.group.ok_or_else(|| CliError::Failed(format!("{name} is in no group, so it has no configuration")))?;
+    let group = client.call(SHOW_GROUP.at([&*group])).await?.body;
+    let selector = Some(format!("name=\"{}\"", agent.name.replace('\\', "\\\\").replace('"', "\\\"")));
+    let part = Part { name: args.part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
+    let mut parts = group.parts;
+    let text = if args.end {
+        let is_meant = |it: &Part| it.until.is_some() && (&it.name, &it.selector) == (&part.name, &part.selector);
+        let position = parts.iter().position(is_meant);
+        parts.remove(position.ok_or_else(|| CliError::Failed(format!("{name} has no temporary part {}", part.name)))?);
+        format!("{name} loses {}", part.name)
+    } else {
+        if part.name == DEFAULT_PART {
+            create_default_part(context).await?;
+        }
+        let text = format!("{name} gets {} until {}", part.name, part.until.as_deref().unwrap_or_default());
+        parts = with_parts(parts, vec![part]);
+        text
+    };
+    let body = PutGroup { parts: Some(parts), ..PutGroup::default() };
+    let reply = client.call(PUT_GROUP.at([&*group.name]).at_revision(Some(group.revision)).body(&body)).await?;
+    if context.output.is_human_readable() {
+        return crate::print(&format!("{text}\n{}", effect::optional_text(reply.body.effect.as_ref(), Run::Real)));
+    }
+    context.show(&reply, Renderers { text: |_, _| String::new(), names: |group| vec![group.name.to_string()] })
+}
+
+async fn create_default_part(context: &CommandContext) -> Result<(), ClientError> {
+    match context.client.call(SHOW_CONFIGURATION.at([DEFAULT_PART])).await {
+        Err(ClientError::Refused(Refusal { problem, .. })) if problem.is(Code::ConfigurationNotFound) => {
+            let call = CREATE_VERSION.at([DEFAULT_PART]).raw_body("text/yaml", DEFAULT_FILE.as_bytes().to_vec());
+            context.client.call(call).await.map(drop)
+        }
+        found => found.map(drop),
+    }
+}
