@@ -12,6 +12,7 @@ mod heartbeats;
 mod idle;
 mod nodes;
 mod operator;
+mod parts;
 mod process;
 mod returning;
 mod rolling;
@@ -39,6 +40,8 @@ enum Benchmark {
     Throughput(throughput::Throughput),
     /// What do a cold start and one new configuration for all agents cost, and how long do they take?
     Assign(assign::Assign),
+    /// Compares the cost of a rollout of parts and labels with that of one plain file.
+    Parts(parts::Parts),
     /// How long does it take to request the full state of all agents after the server was killed?
     Returning(returning::Returning),
     /// Measures the cost of misbehaving clients and their effect on other agents.
@@ -66,6 +69,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Idle(idle) => idle.run().await?,
         Benchmark::Throughput(throughput) => throughput.run().await?,
         Benchmark::Assign(assign) => assign.run().await?,
+        Benchmark::Parts(parts) => parts.run().await?,
         Benchmark::Returning(returning) => returning.run().await?,
         Benchmark::Storm(storm) => storm.run().await?,
         Benchmark::Fleet(fleet) => fleet.run().await?,

@@ -12,6 +12,7 @@ mod flow;
 mod hashes;
 mod housekeeping;
 mod node_discovery;
+mod parts;
 mod resources;
 mod simulate;
 

@@ -1,4 +1,5 @@
-//! Gives merged and filled files to a real collector, and compares the values that it reads.
+//! Gives merged and filled files to a real collector, and compares the values that it reads. Also runs them in a
+//! supervisor.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -7,10 +8,15 @@ use ampora_collector::parts::{Part, merge};
 use ampora_collector::template::Template;
 use ampora_proto::config::{File, Files};
 use ampora_raft::records::Variables;
+use ampora_rest::agents::PUT_LABELS;
+use ampora_rest::groups::{self, PutGroup};
+use ampora_test_kit::{TIMEOUT, requests};
 use proptest::prelude::*;
 use serde_json::Value;
 
-use super::clients::build;
+use super::clients::{Transport, build};
+use super::configurations::start_configured;
+use super::testbed::Testbed;
 
 const BASE: &str = "
 receivers:
@@ -80,6 +86,22 @@ fn a_collector_accepts_merged_parts() {
             assert_eq!(["batch", "batch/a"].map(|id| &config["processors"][id]["send_batch_size"]), [100, 16]);
         }
     }
+}
+
+#[test]
+fn a_supervisor_runs_a_part_with_the_value_of_its_label() {
+    let testbed = Testbed::new(&[]);
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
+    let node = &testbed.node;
+    node.call(&PUT_LABELS.at([&uid]).body(&[("rack".to_owned(), "${env:HOME} #7".to_owned())].into()));
+    node.create_version("rack", "service::telemetry::resource:\n  interop.rack: at ${ampora:label.rack}\n");
+    let part = groups::Part { name: "rack".to_owned(), selector: Some("rack".to_owned()), ..groups::Part::default() };
+    let change = PutGroup { parts: Some(vec![part]), allow_missing: true, ..PutGroup::default() };
+    node.call(&requests::put_group("everyone", &change));
+    let effective = testbed.wait_effective(&uid, "{env:HOME} #7");
+    assert!(effective.contains("interop.marker: first"), "{effective}");
+    testbed.wait_applied(&uid, TIMEOUT);
+    assert_eq!(supervisor.offers(), 2);
 }
 
 /// Asserts that each value arrives in each style, from each source that can have it, with and without merging.

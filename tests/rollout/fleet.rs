@@ -58,7 +58,7 @@ impl Fleet {
     /// Creates the next version of `edge` and returns the reference to it that groups use.
     pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
         let (version, hash) = self.node.create_version("edge", yaml);
-        GroupVersion { name: "edge".into(), version, hash }
+        GroupVersion { parts: Vec::new(), name: "edge".into(), version, hash }
     }
 
     /// Assigns the newest version of `edge` to the group. Without `pace`, the group keeps its pace.

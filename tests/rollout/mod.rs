@@ -3,6 +3,7 @@
 mod changes;
 mod data_gate;
 mod fleet;
+mod parts;
 mod reports;
 mod stages;
 mod telemetry;
