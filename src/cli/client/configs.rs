@@ -6,7 +6,8 @@ pub(super) mod upload;
 
 use std::path::PathBuf;
 
-use ampora_rest::checks::Finding;
+use ampora_collector::files::holds_for_part;
+use ampora_rest::checks::{Finding, Severity};
 use ampora_rest::configurations::{
     CREATE_VERSION, Configuration, ConfigurationList, CreatedVersion, DELETE_CONFIGURATION, FileWithBody,
     LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
@@ -255,7 +256,13 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
         None => format!("{version} created, hash {hash}"),
     };
     let findings: String = created.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
-    format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}")
+    let errors: Vec<_> = created.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
+    if errors.is_empty() || errors.into_iter().any(holds_for_part) {
+        return format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}");
+    }
+    format!(
+        "{message}\n{findings}it is not complete by itself, but it can be a part: ampora groups put GROUP --part {version}\n"
+    )
 }
 
 /// Formats a finding as a warning with its location.

@@ -72,7 +72,7 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
 async fn create_default_part(context: &CommandContext) -> Result<(), ClientError> {
     match context.client.call(SHOW_CONFIGURATION.at([DEFAULT_PART])).await {
         Err(ClientError::Refused(Refusal { problem, .. })) if problem.is(Code::ConfigurationNotFound) => {
-            let call = CREATE_VERSION.at([DEFAULT_PART]).raw_body("text/yaml", DEFAULT_FILE.as_bytes().to_vec());
+            let call = CREATE_VERSION.at([DEFAULT_PART]).raw_body("text/yaml", DEFAULT_FILE.into());
             context.client.call(call).await.map(drop)
         }
         found => found.map(drop),

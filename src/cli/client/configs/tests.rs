@@ -44,6 +44,9 @@ fn put_reports_whether_the_version_is_new() {
         rule: "unused_component".into(),
         severity: Severity::Warning,
     };
+    let dangling = Finding { rule: "undefined_component".into(), severity: Severity::Error, ..finding.clone() };
+    let incomplete = CreatedVersion { findings: vec![dangling], ..created.clone() };
+    assert!(rendered(CREATED, &incomplete).contains("it can be a part: ampora groups put GROUP --part edge@3"));
     let findings = vec![Finding { file: String::new(), ..finding.clone() }, finding];
     let repeated = CreatedVersion { same_bytes_as: Some(1), findings, ..created.clone() };
     assert_snapshot!(
