@@ -36,6 +36,7 @@ named_enum! {
         NoCapability = "no_capability",
         Diverged = "diverged",
         Held = "held",
+        CannotRender = "cannot_render",
         Stranded = "stranded",
         DataLoss = "data_loss",
     }

@@ -31,6 +31,8 @@ pub enum ProblemKind {
     NoCapability,
     /// The agent keeps what it runs until an operator starts a rollout.
     Held,
+    /// The agent keeps what it runs, because the files of its group cannot be made for it.
+    CannotRender,
     /// The agent keeps a withdrawn release for lack of a way back.
     Stranded,
 }
@@ -148,6 +150,7 @@ impl Cause {
             (_, ConfigCondition::Diverged) => (ProblemKind::Diverged, record.last_change),
             (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change),
             (_, ConfigCondition::Held) => (ProblemKind::Held, record.last_change),
+            (_, ConfigCondition::CannotRender) => (ProblemKind::CannotRender, record.last_change),
             (_, _) => return None,
         };
         let message = agent.error().filter(|_| kind.is_error());
@@ -164,6 +167,7 @@ impl Cause {
             ProblemKind::Diverged => "config=diverged, state in (healthy, unknown)",
             ProblemKind::NoCapability => "config=no_capability, state in (healthy, unknown)",
             ProblemKind::Held => "config=held, state in (healthy, unknown)",
+            ProblemKind::CannotRender => "config=cannot_render, state in (healthy, unknown)",
             ProblemKind::Stranded => "config=stranded, state!=disconnected",
         };
         let test = match &self.pattern {

@@ -1,18 +1,27 @@
 //! Warns about members that cannot run the version of their group.
 
+use ampora_changes::groups::group_version;
 use ampora_changes::members::visit_members;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{ConfigKind, Group, ReleaseRef};
 
-/// Returns the warning about the target version of a group.
-pub(super) async fn warning(fleet: &Fleet, group: &Group) -> Option<String> {
-    let version = fleet.target_release(group)?;
-    let mut unable = 0;
+/// Returns the warnings about the target version of a group.
+pub(super) async fn warnings(fleet: &Fleet, group: &Group) -> [Option<String>; 2] {
+    let Some(release) = fleet.target_release(group) else { return [None, None] };
+    let (mut wrong_kind, mut unrenderable) = (0, 0);
     visit_members(fleet, &group.name, |agent| {
-        unable += usize::from(agent.accepts_config() && !agent.has_kind_for(version))
+        if agent.accepts_config() && !agent.can_run(release) {
+            *(if agent.has_kind_for(release) { &mut unrenderable } else { &mut wrong_kind }) += 1;
+        }
     })
     .await;
-    wrong_kind_warning(version, unable)
+    [wrong_kind_warning(release, wrong_kind), cannot_render_warning(release, unrenderable)]
+}
+
+fn cannot_render_warning(release: &ReleaseRef, unable: usize) -> Option<String> {
+    let members = if unable == 1 { "member" } else { "members" };
+    (unable > 0)
+        .then(|| format!("{} cannot be rendered for {unable} {members} (config=cannot_render)", group_version(release)))
 }
 
 fn wrong_kind_warning(

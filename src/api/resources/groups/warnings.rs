@@ -5,6 +5,7 @@ use ampora_changes::groups::group_version;
 use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
+use ampora_collector::parts::{Part, merge};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, ReleaseRef, Role};
 
@@ -21,14 +22,8 @@ pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> V
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
     let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
     let telemetry_warning = telemetry_warning(api, group).await;
-    let warnings = [
-        kinds::warning(fleet, group).await,
-        unnamed_file_warning,
-        variables_warning,
-        telemetry_warning,
-        labels_warning,
-    ];
-    warnings.into_iter().flatten().collect()
+    let others = [unnamed_file_warning, variables_warning, telemetry_warning, labels_warning];
+    kinds::warnings(fleet, group).await.into_iter().chain(others).flatten().collect()
 }
 
 /// Returns a warning if a group asks for telemetry that its agents will not send.
@@ -39,8 +34,14 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
     let Some(release) = &group.assigned else {
         return Some("telemetry takes effect only once the group has a configuration".to_owned());
     };
-    let files = read_files(api, release.template).await.ok()?;
+    let mut versions = Vec::new();
+    for (.., template) in release.versions() {
+        versions.push(read_files(api, template).await.ok()?);
+    }
     let conflict = heavy(move || {
+        // Parts that are meant for different agents may conflict.
+        let parts: Vec<_> = versions.iter().skip(1).map(|files| Part { name: "", files, overrides: true }).collect();
+        let files = merge("", versions.first()?, &parts).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
     });

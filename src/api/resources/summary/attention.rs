@@ -124,6 +124,11 @@ fn of_agents(problem: SharedProblem) -> Concern {
             "keeps its configuration until a rollout is started",
             "keep their configuration until a rollout is started",
         ),
+        ProblemKind::CannotRender => (
+            ConcernCode::CannotRender,
+            "keeps its configuration, because its files cannot be rendered",
+            "keep their configuration, because their files cannot be rendered",
+        ),
         ProblemKind::Stranded => (
             ConcernCode::Stranded,
             "keeps a withdrawn version and has no way back",

@@ -95,7 +95,10 @@ async fn bad_parts_are_refused_with_file_and_line() {
     let revision = app.get("/groups/prod").await.ok(200)["revision"].clone();
     let conflict = put_parts(&app, json!([{"name": "verbose", "selector": "zone=b"}])).await;
     let detail = conflict.problem(422, "parts_conflict")["detail"].to_string();
-    assert!(detail.contains("verbosity has one value on line 2 in edge@1 and another on line 3 in verbose@1"), "{detail}");
+    assert!(
+        detail.contains("verbosity has one value on line 2 in edge@1 and another on line 3 in verbose@1"),
+        "{detail}"
+    );
     app.upload_version("lacking", "a: 1\nb: ${ampora:site}\n").await;
     let lacking = put_parts(&app, json!([{"name": "lacking"}])).await.problem(409, "variables_missing");
     assert!(lacking["errors"].to_string().contains("lacking@1 uses the variable site on line 2"), "{lacking}");
@@ -109,6 +112,14 @@ async fn bad_parts_are_refused_with_file_and_line() {
     let unused = put_parts(&app, json!([{"name": "verbose", "selector": "zone=c"}])).await.ok(200);
     assert!(unused["effect"]["notes"].to_string().contains("no member of prod gets verbose yet"), "{unused}");
     put_parts(&app, json!([{"name": "verbose", "override": true}])).await.ok(200);
+}
+
+#[tokio::test]
+async fn a_part_that_defeats_telemetry_gets_a_warning() {
+    let (app, _) = app().await;
+    app.upload_version("quiet", "service::telemetry::metrics::level: none\n").await;
+    let group = put_group(&app, "prod", json!({"telemetry": "on", "parts": [{"name": "quiet"}]})).await.ok(200);
+    assert!(group["warnings"].to_string().contains("with `level: none`"), "{group}");
 }
 
 #[tokio::test]
@@ -135,13 +146,18 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
     let held = config(&app, unzoned).await;
     assert_eq!([&held["why"], &held["error"]], ["cannot_render", "the agent lacks the label zone"]);
     assert!(held["desired_hash"].is_null());
+    let warnings = app.get("/groups/prod").await.ok(200)["warnings"].to_string();
+    assert!(warnings.contains("edge@1+export@2 cannot be rendered for 1 member"), "{warnings}");
+    let concern = app.get("/summary").await.ok(200)["attention"][0].clone();
+    assert_eq!((&concern["code"], &concern["agents"]), (&json!("cannot_render"), &json!(1)), "{concern}");
     assert_ne!(config(&app, first).await["desired_hash"], config(&app, second).await["desired_hash"]);
     app.answer_offers(&[first, second], ConfigStatus::Applied, "");
     app.plan_rollouts();
     assert_eq!(app.memory.view().fleet.open_rollout("prod").unwrap().progress.counts.agents, 2);
 
     for uid in [unzoned, second] {
-        let labelled = app.write(Method::PUT, &format!("/agents/{uid}/labels")).json(&json!({"zone": "a"})).send().await;
+        let labelled =
+            app.write(Method::PUT, &format!("/agents/{uid}/labels")).json(&json!({"zone": "a"})).send().await;
         assert_eq!(labelled.ok(200)["effect"]["changed"], 1);
         assert_eq!(config(&app, uid).await["desired_hash"], config(&app, first).await["desired_hash"]);
     }

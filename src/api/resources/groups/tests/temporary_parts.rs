@@ -85,9 +85,8 @@ async fn apply_keeps_a_temporary_part_and_an_agent_loses_it_with_its_group() {
     let parts = put_parts(&app, verbose(&app, "app=nginx")).await.ok(200)["parts"].clone();
     assert_eq!(step(&app, &mut planner, &agents).await, agents[..1]);
     app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
-    let apply = async |group: &Value| {
-        app.write(Method::POST, "/apply").json(&json!({"groups": {"prod": group}})).send().await
-    };
+    let apply =
+        async |group: &Value| app.write(Method::POST, "/apply").json(&json!({"groups": {"prod": group}})).send().await;
     let mut group = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}});
     assert_eq!(apply(&group).await.ok(200)["changes"], json!([]));
     group["priority"] = json!(1);
