@@ -73,7 +73,7 @@ pub(crate) struct Returns {
 /// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
 pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
     let trial = agent.trial().filter(|trial| trial.release == rollout.to.id);
-    agent.stays_on(&rollout.to) && trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial))
+    trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial)) && agent.stays_on(&rollout.to)
 }
 
 impl<'a> Censuses<'a> {

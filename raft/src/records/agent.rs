@@ -136,7 +136,7 @@ impl AgentRecord {
 
     /// Returns `true` if the agent [runs](Self::runs) a release, and has not been sent other files since.
     pub fn stays_on(&self, release: &ReleaseRef) -> bool {
-        self.runs(release) && self.config.sent_hash.is_none_or(|sent| sent == self.hash_of(release))
+        self.config.sent_hash.is_none_or(|sent| Some(sent) == self.running_hash()) && self.runs(release)
     }
 
     /// Returns `true` if the agent's files of a release are the last ones that have failed on it.

@@ -10,8 +10,8 @@ use ampora_collector::own_metrics::Obstacle;
 use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
 use ampora_live::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{InstanceUid, ReleaseId};
-use ampora_raft::records::AgentRecord;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::{AgentRecord, Offer};
 use ampora_rest::flow::SilenceCause;
 use ampora_time::WallTime;
 use parking_lot::Mutex;
@@ -62,11 +62,11 @@ struct Watched {
     process: Option<Process>,
 }
 
-/// A collector's process, with the release that the agent had at the first export of the process.
+/// A collector's process, with the offer that the agent had at the first export of the process.
 #[derive(Debug)]
 struct Process {
     start: WallTime,
-    release: Option<ReleaseId>,
+    offer: Option<Offer>,
     outlets: Arc<Outlets>,
 }
 
@@ -105,7 +105,7 @@ impl Watched {
 
     /// Tells the track whether the process of the latest export runs a proven release.
     fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
-        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.release)));
+        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -191,7 +191,7 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
         let outlets = outlets::load(server, &fleet, record).await;
-        let process = Process { start: sample.start, release: record.course.release, outlets };
+        let process = Process { start: sample.start, offer: fleet.given_offer(record), outlets };
         let counts = server.telemetry.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use ampora_flow::{Kind as Component, PerSignal, Reading, Sample, Signal, Track};
-use ampora_raft::ids::{ReleaseId, RolloutId};
+use ampora_raft::ids::RolloutId;
+use ampora_raft::records::Offer;
 use ampora_time::{FleetTime, WallTime};
 
 use super::world::World;
@@ -40,20 +41,20 @@ pub(super) struct Collector {
     /// The number of offers that the agent had when this process started.
     offers: usize,
     started: WallTime,
-    /// The start of the process that exported last, and the agent's release at its first export.
-    release: Option<(WallTime, Option<ReleaseId>)>,
+    /// The start of the process that exported last, and the agent's offer at its first export.
+    offer: Option<(WallTime, Option<Offer>)>,
     /// The log records that it has accepted, filtered, sent and failed to send.
     counters: [u64; 4],
 }
 
 impl Collector {
     pub(super) fn new(now: WallTime) -> Self {
-        Self { track: Track::new(now), offers: 0, started: now, release: None, counters: [0; 4] }
+        Self { track: Track::new(now), offers: 0, started: now, offer: None, counters: [0; 4] }
     }
 
-    fn export(&mut self, release: Option<ReleaseId>, now: WallTime) {
-        self.release.take_if(|(started, _)| *started != self.started);
-        self.release.get_or_insert((self.started, release));
+    fn export(&mut self, offer: Option<Offer>, now: WallTime) {
+        self.offer.take_if(|(started, _)| *started != self.started);
+        self.offer.get_or_insert((self.started, offer));
         let [accepted, filtered, sent, failed] = self.counters;
         let reading = |kind, id, passed, dropped| Reading { passed, dropped, ..Reading::new(kind, Signal::Logs, id) };
         let readings = vec![
@@ -75,10 +76,10 @@ impl World {
                 continue;
             };
             let record = self.fleet.agent_record(agent.uid).unwrap();
-            collector.track.set_proven(collector.release.is_none_or(|(_, it)| self.fleet.is_proven_on(record, it)));
+            collector.track.set_proven(collector.offer.is_none_or(|(_, it)| self.fleet.is_proven_on(record, it)));
             if collector.offers < agent.offers.len() {
                 if collector.offers > 0 {
-                    collector.export(record.course.release, now);
+                    collector.export(self.fleet.given_offer(record), now);
                 }
                 (collector.offers, collector.started, collector.counters) = (agent.offers.len(), now, [0; 4]);
                 continue;
@@ -89,7 +90,7 @@ impl World {
             let added = [accepted, filtered, accepted - filtered - failed, failed];
             collector.counters.iter_mut().zip(added).for_each(|(counter, added)| *counter += added);
             if now.ms_since(collector.started).is_multiple_of(60_000) {
-                collector.export(record.course.release, now);
+                collector.export(self.fleet.given_offer(record), now);
             }
         }
         let is_due = |sample: &&DataSample| {

@@ -14,7 +14,7 @@ use crate::fleet::context::Context;
 use crate::fleet::limits::{GROUPS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
 use crate::records::{
-    Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, ReleaseRef, Trial, Unrenderable,
+    Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, Offer, ReleaseRef, Trial, Unrenderable,
 };
 use crate::rows::RowKey;
 
@@ -99,13 +99,19 @@ impl Fleet {
     /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
     /// backup knows its release as that of the group or of the group's unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
-        let group = || self.group_of(agent).filter(|_| !before.is_described());
-        if !agent.course.is_unverified && group().is_none_or(|group| group.admission != Admission::Restored) {
+        let entered = || self.group_of(agent).filter(|_| !before.is_described());
+        if !agent.course.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored) {
             return;
         }
         let expected = [before.config.reported(), before.config.sent_hash];
         let unexpected = agent.config.reported().filter(|hash| !expected.contains(&Some(*hash)));
-        let settled = self.group_of(agent).and_then(|group| group.settled.as_ref());
+        let group = self.group_of(agent);
+        let settled = group.and_then(|group| group.settled.as_ref());
+        // The agent may have lost its temporary parts since the backup.
+        let mut known = settled.into_iter().chain(group.and_then(|group| group.assigned.as_ref()));
+        if unexpected.is_some_and(|hash| known.all(|release| agent.hash_of(release) != hash)) {
+            Arc::make_mut(&mut agent.course).overlay = None;
+        }
         let settled = settled.filter(|settled| Some(agent.hash_of(settled)) == unexpected).map(|settled| settled.id);
         let course = Arc::make_mut(&mut agent.course);
         course.is_unverified = false;
@@ -113,7 +119,7 @@ impl Fleet {
             (course.release, course.trial) = (settled, None);
             course.is_native &= settled.is_some();
         }
-        let latest = self.group_of(agent).and_then(|group| self.rollout(group.rollout?));
+        let latest = group.and_then(|group| self.rollout(group.rollout?));
         let reached_by = latest
             .filter(|it| settled.is_none() && it.settled_at.is_none() && Some(agent.hash_of(&it.to)) == unexpected);
         if let Some(rollout) = reached_by {
@@ -225,9 +231,20 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if the release is the agent's way back now, or was when its last trial began.
-    pub fn is_proven_on(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> bool {
-        self.way_back_of(agent) == release || agent.trial().is_some_and(|trial| trial.way_back == release)
+    /// Returns the offer of the release that the agent was given last.
+    pub fn given_offer(&self, agent: &AgentRecord) -> Option<Offer> {
+        self.offer_to(agent, agent.course.release)
+    }
+
+    /// Returns `true` if the offer is that of the agent's way back, now or when its last trial began. Offers are compared
+    /// instead of releases, because the way back can be a release that changed nothing for the agent.
+    pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
+        let mut ways_back = [self.way_back_of(agent)].into_iter().chain(agent.trial().map(|trial| trial.way_back));
+        ways_back.any(|way_back| self.offer_to(agent, way_back) == offer)
+    }
+
+    fn offer_to(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> Option<Offer> {
+        Some(agent.offer_of(&self.releases.get(&release?)?.reference))
     }
 
     /// Returns the trial as the update leaves it, or `None` if it does not change.

@@ -147,7 +147,8 @@ impl Fleet {
         let subject = edits.iter().rev().find_map(|edit| match edit {
             Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::Lift { name, .. } => {
                 let group = self.groups.get(name)?;
-                // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under an idempotency key.
+                // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under
+                // an idempotency key.
                 let public = Group { variables: Variables::new(), temporary: Vec::new(), ..(**group).clone() };
                 let created = before.groups.get(name).is_none();
                 Some(Changed { group: Some(Arc::new(public)), created, rollout: group.rollout })

@@ -89,7 +89,8 @@ impl Fleet {
         let Some(stored) = self.groups.get(group).filter(|stored| stored.temporary.contains(part)) else {
             return;
         };
-        let mut remaining = Group::clone(stored);
+        // The revision changes, so that a request which was based on the old list does not bring the part back.
+        let mut remaining = Group { revision: cx.index, ..Group::clone(stored) };
         remaining.temporary.retain(|it| it != part);
         self.put_group_record(cx, remaining);
         let action = if failure.is_some() { "part.failed" } else { "part.expired" };

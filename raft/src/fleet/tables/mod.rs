@@ -30,7 +30,7 @@ declare::tables! {
     /// A part of a body.
     5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
     /// A group with its variables.
-    6 groups: Table<Group> as Group(name: Arc<str>), parts: 11, user_data: "groups";
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 31, user_data: "groups";
     /// A dispatch.
     7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9, user_data: "dispatches";
     /// The delivery of a dispatch to one agent.
@@ -38,7 +38,7 @@ declare::tables! {
     /// An API token.
     9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
     /// The outcome of a request with an idempotency key.
-    10 idempotency_keys: Keyless<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 10;
+    10 idempotency_keys: Keyless<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 22;
     /// The head of the audit chain.
     11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
     /// An audit record.
@@ -48,7 +48,7 @@ declare::tables! {
     /// The enrollment of an agent.
     14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
     /// The quarantined releases of a group.
-    15 quarantines: Table<Quarantines> as Quarantines(group: Arc<str>), parts: 4;
+    15 quarantines: Table<Quarantines> as Quarantines(group: Arc<str>), parts: 68;
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
     /// The liveness lease of a node.
@@ -68,7 +68,7 @@ declare::tables! {
     /// The log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// A rollout.
-    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 10;
+    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 18;
     /// The browser sessions of an API token. Their users may have signed out since a backup was taken.
     26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
     /// The silence of a connected agent.
@@ -78,7 +78,7 @@ declare::tables! {
     /// The last scheduled backup.
     29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
     /// A release.
-    30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 3;
+    30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 7;
     /// A part of a change that has not taken effect.
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
     /// The stream of an agent's own log. It may have ended.

@@ -5,6 +5,7 @@
 mod atomicity;
 mod invited;
 mod moves;
+mod parts;
 mod plans;
 mod quarantine;
 mod records;

@@ -16,8 +16,8 @@ use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
 use crate::fleet::sizes::record_bytes;
 use crate::proposal::{
-    ByOperator, ExpandDispatch, ForgetAgent, MoveDispatch, ProposerKind, SetMemberRole, TransferLeader, TrimAudit,
-    UnderLease,
+    ByOperator, EndedPart, ExpandDispatch, ForgetAgent, MoveDispatch, ProposerKind, SetMemberRole, TransferLeader,
+    TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -86,7 +86,7 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
 }
 
-/// Counts the audit records that a system proposal leaves: for events of rollouts, and for nodes that
+/// Counts the audit records that a system proposal leaves: for events of rollouts and parts, and for nodes that
 /// failed or returned.
 fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     match entry.proposal.inner() {
@@ -97,6 +97,12 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
                 !new.is_open() || new.gate != old.gate || has_opened_stage
             });
             events.count()
+        }
+        Proposal::MoveOverlays(moves) => {
+            let has = |fleet: &Fleet, it: &EndedPart| {
+                fleet.group(&it.group).is_some_and(|group| group.temporary.contains(&it.part))
+            };
+            moves.ended.iter().filter(|ended| has(before, ended) && !has(after, ended)).count()
         }
         Proposal::Tick(_) => {
             let live = before.nodes().filter(|node| node.live);

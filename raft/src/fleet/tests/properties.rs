@@ -83,13 +83,14 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 7] =
-    ["ByOperator", "ChangeRegion", "MoveOverlays", "NextFeature", "NoteBackup", "NoteSilence", "StreamLogs"];
+const UNCOUNTED_KINDS: [&str; 6] =
+    ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence", "StreamLogs"];
 
 /// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
 const AUDITED_SYSTEM_KINDS: &[&str] = &[
     "RedeemJoinToken",
-    // Events of the fleet: a rollout moved on, or a node failed or returned.
+    // Events of the fleet: a rollout moved on, a temporary part ended, or a node failed or returned.
+    "MoveOverlays",
     "MoveRollouts",
     "Tick",
     "RegisterNode",

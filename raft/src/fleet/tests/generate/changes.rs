@@ -3,10 +3,13 @@
 use super::*;
 use crate::fleet::tests::changes::canary_plan;
 use crate::proposal::{
-    Arrival, Change, DeleteConfiguration, MoveRollouts, PutRolloutRules, Rendered, RolloutCommand, RolloutMove,
-    StageEdits, Start, Step,
+    Arrival, Change, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts, PutRolloutRules, Rendered,
+    RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
-use crate::records::{ExpectedDrop, Gate, GateAction, Progress, RolloutRules, StagedPlan, Variables};
+use crate::records::{
+    ExpectedDrop, Gate, GateAction, LabelUse, Part, Progress, RolloutRules, Source, StagedPlan, TemporaryPart,
+    Variables,
+};
 
 fn name() -> impl Strategy<Value = Arc<str>> {
     prop_oneof![4 => Just(Arc::from("a")), 2 => Just(Arc::from("b")), 1 => text()]
@@ -16,13 +19,40 @@ fn variables() -> impl Strategy<Value = Variables> {
     prop::collection::btree_map(text(), text(), 0..2)
 }
 
+fn source() -> impl Strategy<Value = Source> {
+    let label = (prop::sample::select(vec!["env", "a"]), any::<bool>())
+        .prop_map(|(key, has_default)| LabelUse { key: key.into(), has_default });
+    (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
+        template,
+        hash,
+        labels: Vec::from_iter(label),
+    })
+}
+
+fn part() -> impl Strategy<Value = Part> {
+    (name(), 1..4_u32, source(), option::of(any_selector()), any::<bool>()).prop_map(
+        |(configuration, version, source, selector, overrides)| Part {
+            configuration,
+            version,
+            source,
+            selector,
+            overrides,
+        },
+    )
+}
+
+fn temporary_part() -> impl Strategy<Value = Arc<TemporaryPart>> {
+    (part(), variables(), number().prop_map(WallTime::from_ms))
+        .prop_map(|(part, variables, until)| Arc::new(TemporaryPart { part, variables, until }))
+}
+
 fn assign() -> impl Strategy<Value = Assign> {
-    let rendered = (config_hash(), variables(), config_hash())
-        .prop_map(|(template, variables, hash)| Box::new(Rendered::with_variables(template, variables, hash)));
+    let rendered = (source(), vec(part(), 0..3), variables())
+        .prop_map(|(base, parts, variables)| Box::new(Rendered { base, parts, variables }));
     prop_oneof![
         2 => Just(Assign::Keep),
         1 => Just(Assign::Nothing),
-        5 => (name(), option::of(1..4_u32), option::weighted(0.2, rendered))
+        5 => (name(), option::of(1..4_u32), option::weighted(0.4, rendered))
             .prop_map(|(configuration, version, rendered)| Assign::Version { configuration, version, rendered }),
     ]
 }
@@ -41,8 +71,9 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
     let pace = option::of(prop::sample::select(vec![Pace::SlowStart, Pace::AllAtOnce]));
     let start = option::weighted(0.2, plan().prop_map(|plan| Start { plan }));
     let members = (option::weighted(0.8, any_selector()), option::of(any::<i32>()));
-    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), assign(), start)
-        .prop_map(|(name, revision, (selector, priority), pace, plan, variables, assign, start)| PutGroup {
+    let files = (assign(), option::weighted(0.3, vec(temporary_part(), 0..3)));
+    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start).prop_map(
+        |(name, revision, (selector, priority), pace, plan, variables, (assign, temporary), start)| PutGroup {
             name,
             revision,
             selector,
@@ -54,8 +85,9 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
             start,
             telemetry: priority.map(|priority| priority % 2 != 0),
             addresses: None,
-            temporary: None,
-        })
+            temporary,
+        },
+    )
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
@@ -105,7 +137,7 @@ pub(in crate::fleet::tests) fn reports() -> impl Strategy<Value = Proposal> {
     vec(one, 1..4).prop_map(|ops| batch(NODE, Epoch(1), 0, ops))
 }
 
-/// Generates the proposals with which nodes drive rollouts.
+/// Generates the proposals with which nodes drive rollouts and temporary parts.
 pub(in crate::fleet::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
     let agents = || vec(agent(), 0..4);
     let step = prop_oneof![
@@ -122,8 +154,14 @@ pub(in crate::fleet::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
             (progress.counts.confirmed, progress.counts.stranded) = (count, count);
             RolloutMove { rollout: RolloutId(id), revision, failures_seen: 0, progress, step }
         });
+    let ended = (name(), temporary_part(), option::of(text())).prop_map(|(group, part, failure)| EndedPart {
+        group,
+        part,
+        failure,
+    });
     prop_oneof![
         8 => vec(one_move, 1..3).prop_map(|moves| MoveRollouts { moves }.into()),
+        3 => (vec(ended, 0..2), agents()).prop_map(|(ended, agents)| MoveOverlays { ended, agents }.into()),
         1 => (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
             PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } }.into()
         }),

@@ -1,6 +1,7 @@
 //! Rewrites randomly generated proposals so that they refer to objects that exist in the fleet and are not rejected.
 
 use super::*;
+use crate::records::Part;
 
 /// Sets the proposal's epoch to the node's current one, and each mark's fence to that of the agent's session.
 pub(super) fn aim_marks(proposal: &mut MarkDeliveries, fleet: &Fleet) {
@@ -33,7 +34,7 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
             SessionOp::Release { uid, fence, .. } => {
                 *fence = fence_of(*uid).unwrap_or(*fence);
             }
-            SessionOp::Report { update, .. } => aim_report(update, fleet),
+            SessionOp::Report { uid, update } => aim_report(*uid, update, fleet),
             SessionOp::Rename { .. } | SessionOp::Enroll { .. } => {}
         }
     }
@@ -53,13 +54,14 @@ pub(super) fn aim_expansion(dispatch: &mut DispatchId, cursor: &mut Option<Insta
 }
 
 /// Makes an offer, and a report of a failure, refer to a release that is being rolled out.
-fn aim_report(update: &mut AgentUpdate, fleet: &Fleet) {
+fn aim_report(uid: InstanceUid, update: &mut AgentUpdate, fleet: &Fleet) {
     let Some(open) = fleet.open_rollouts().next() else {
         return;
     };
-    update.sent_hash = update.sent_hash.map(|_| open.to.hash);
+    let hash = fleet.agent_record(uid).map_or(open.to.hash, |agent| agent.hash_of(&open.to));
+    update.sent_hash = update.sent_hash.map(|_| hash);
     if let Some(config) = update.config.as_mut().filter(|it| it.status == crate::records::ConfigStatus::Failed) {
-        config.hash = open.to.hash.0.to_vec();
+        config.hash = hash.0.to_vec();
     }
 }
 
@@ -77,12 +79,38 @@ pub(super) fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
             if let (Edit::Steer { rollout, .. }, Some(open)) = (&mut *edit, open) {
                 *rollout = open;
             }
-            if let Edit::PutGroup(PutGroup { assign: Assign::Version { configuration, version, .. }, .. }) = edit
-                && let Some(existing) = fleet.configurations(None).next()
-            {
-                *configuration = Arc::clone(&existing.name);
-                *version = version.filter(|number| *number <= existing.newest);
+            if let Edit::PutGroup(put) = edit {
+                aim_at_versions(put, fleet);
             }
+        }
+    } else if let Proposal::MoveOverlays(moves) = proposal {
+        let stored = fleet.groups(None).flat_map(|group| group.temporary.iter().map(move |part| (&group.name, part)));
+        for (ended, (group, part)) in moves.ended.iter_mut().zip(stored) {
+            (ended.group, ended.part) = (Arc::clone(group), Arc::clone(part));
+        }
+    }
+}
+
+/// Makes the configuration and the parts of an edit refer to stored versions.
+fn aim_at_versions(put: &mut PutGroup, fleet: &Fleet) {
+    let Some(existing) = fleet.configurations(None).next() else {
+        return;
+    };
+    let aim_part = |part: &mut Part| {
+        (part.configuration, part.version) = (Arc::clone(&existing.name), part.version.min(existing.newest));
+        if let Ok(found) = fleet.find_version(&existing.name, Some(part.version)) {
+            part.source.template = found.template;
+        }
+    };
+    for temporary in put.temporary.iter_mut().flatten() {
+        aim_part(&mut Arc::make_mut(temporary).part);
+    }
+    if let Assign::Version { configuration, version, rendered } = &mut put.assign {
+        *configuration = Arc::clone(&existing.name);
+        *version = version.filter(|number| *number <= existing.newest);
+        if let (Some(rendered), Ok(found)) = (rendered, fleet.find_version(configuration, *version)) {
+            rendered.base.template = found.template;
+            rendered.parts.iter_mut().for_each(aim_part);
         }
     }
 }

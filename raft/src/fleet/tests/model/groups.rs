@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fleet::{Basis, Desired};
-use crate::records::{Group, Rollout};
+use crate::records::{Group, Rollout, TemporaryPart};
 
 pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     let has_effect = |name: &Arc<str>| applied.effects.contains(&Effect::GroupChanged { name: Arc::clone(name) });
@@ -35,7 +35,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
 fn check_offers(fleet: &Fleet) {
     for agent in fleet.agents(None) {
         let Desired { group, version: Some(release), basis, .. } = fleet.desired(agent) else { continue };
-        assert!(fleet.release(release.id).is_some(), "{agent:?}");
+        assert!(fleet.release(release.id).is_some() && agent.can_render(&release), "{agent:?}");
         if let Some(group) = group.filter(|_| basis != Basis::Kept) {
             let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == release.id);
             assert!(is_settled || fleet.quarantine(&group.name, release.id).is_none(), "{agent:?}");
@@ -48,10 +48,10 @@ fn check_offers(fleet: &Fleet) {
 fn check_releases(fleet: &Fleet, group: &Group) {
     for release in group.assigned.iter().chain(&group.settled) {
         assert!(fleet.release(release.id).is_some(), "{group:?}");
-        assert_eq!(
-            fleet.find_version(&release.configuration, Some(release.version)).unwrap().template,
-            release.template
-        );
+        assert!(fleet.has_versions_of(release), "{group:?}");
+    }
+    for TemporaryPart { part, .. } in group.temporary.iter().map(Arc::as_ref) {
+        assert!(fleet.has_version(&part.configuration, part.version, part.source.template), "{group:?}");
     }
     assert!(group.previous.iter().all(|previous| fleet.releases.get(&previous.id).is_some()), "{group:?}");
     let is_rolled_out = fleet.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
