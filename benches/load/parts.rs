@@ -42,9 +42,7 @@ struct Cost {
 impl Parts {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let (plain, parts) = (self.measure(false).await?, self.measure(true).await?);
-        let compare = |cost: fn(&Cost) -> f64| {
-            json!({"plain": cost(&plain), "parts": cost(&parts), "ratio": cost(&parts) / cost(&plain)})
-        };
+        let compare = |cost: fn(&Cost) -> f64| json!({"plain": cost(&plain), "parts": cost(&parts), "ratio": cost(&parts) / cost(&plain)});
         Ok(json!({
             "agents": self.agents,
             "processor_seconds": compare(|cost| cost.processor_seconds),
@@ -76,11 +74,13 @@ impl Parts {
         fleet.run(None, &no_progress).await;
         let group = async || server.call(SHOW_GROUP.at(["all"])).await;
         let slow = WAIT.every(Duration::from_secs(2));
-        slow.until_async("all agents are known", async || group().await.is_ok_and(|it| it.matched == self.agents)).await?;
+        slow.until_async("all agents are known", async || group().await.is_ok_and(|it| it.matched == self.agents))
+            .await?;
         let change = self.upload(&server, has_parts).await?;
         let before = totals(&server).await?;
         server.call(requests::put_group("all", &change)).await?;
-        slow.until_async("all agents confirm", async || group().await.is_ok_and(|it| it.confirmed == self.agents)).await?;
+        slow.until_async("all agents confirm", async || group().await.is_ok_and(|it| it.confirmed == self.agents))
+            .await?;
         let after = totals(&server).await?;
         ensure!(fleet.stop().await.offers_applied == u64::try_from(self.agents)?, "an agent had more than one offer");
         Ok(Cost {

@@ -10,7 +10,9 @@ use crate::AMPORA;
 
 /// Waits until the agent's latest offer contains a text, or does not, and applies it.
 fn apply_offer(agent: &mut Agent, text: &str, is_contained: bool) {
-    agent.wait_until(text, |it| it.offers.last().is_some_and(|offer| format!("{offer:?}").contains(text) == is_contained));
+    agent.wait_until(text, |it| {
+        it.offers.last().is_some_and(|offer| format!("{offer:?}").contains(text) == is_contained)
+    });
     agent.apply();
 }
 
@@ -23,7 +25,10 @@ fn parts_are_put_exported_and_moved_to_their_newest_version() {
     assert_contains(&run_line(&node, "groups put prod --part shared").failed(1), &["parts_conflict", "+override"]);
     assert_contains(&run_line(&node, "groups put prod --part shared+override:*").ok(), &["prod@1+shared@1"]);
     apply_offer(&mut agent, "a: 2", true);
-    assert_contains(&run_line(&node, &format!("agents show {} --desired-config", agent.uid)).ok(), &["shared@1:1 | a: 2"]);
+    assert_contains(
+        &run_line(&node, &format!("agents show {} --desired-config", agent.uid)).ok(),
+        &["shared@1:1 | a: 2"],
+    );
     node.create_version("shared", "a: 3\n");
     run_line(&node, "groups put prod --part shared+override --for 1h").ok();
 

@@ -6,10 +6,11 @@
 use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
 use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
+use ampora_rest::agents::SHOW_DESIRED_CONFIG;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::SHOW_CONFIGURATION;
 use ampora_rest::endpoint::Call;
-use ampora_rest::groups::PutGroup;
+use ampora_rest::groups::{Part, PutGroup};
 use ampora_rest::problem::Code;
 use ampora_rest::regions::{Grant, NewInvitation};
 use ampora_rest::rollout_plans::{NewRollout, OnGate, RolloutGates};
@@ -93,6 +94,33 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.apply();
     }
     eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.confirmed == 2);
+}
+
+#[test]
+fn a_region_adds_its_own_parts_and_no_conflict_confirms_a_guess() {
+    let eu = AMPORA.cluster_of_one(&["opamp.ping_interval_seconds=3600", "rollout.confirm_timeout_seconds=1"]);
+    let us = AMPORA.cluster_of_one(&[]);
+    connect(&eu, "eu", &us, &NewInvitation { grant: Some(Grant::Rollouts), ..invitation("us") });
+    let mut agent = agents(&eu, &["dev"]).remove(0);
+    eu[1].create_version("dev", "a: 1");
+    eu[1].create_version("local", "password: right");
+    let parts = Some(vec![Part { name: "local".to_owned(), ..Part::default() }]);
+    eu[1].call(&put_group("dev", &PutGroup { parts, ..requests::assigning_at_once("dev", "conf=dev") }));
+    agent.wait_for_offers(1);
+    agent.apply();
+    let local = rollouts_of(&eu, "dev").remove(0).id;
+    eu[1].until_rollout(&local, "the local rollout ends", |rollout| rollout.state == RolloutState::Succeeded);
+
+    for guess in ["password: right", "password: wrong"] {
+        us[1].create_version("edge", guess);
+        let dry_run = start(&plan("dev")).query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
+        assert_eq!(us[1].call(&dry_run.returning::<RolloutPreview>()).to.parts, ["local@1"]);
+    }
+    us[1].create_version("edge", "a: 2");
+    us[1].call(&start(&plan("dev")));
+    agent.wait_for_offers(2);
+    let shown = us[1].read(&SHOW_DESIRED_CONFIG.at([&agent.uid.to_string()]).in_region("eu"));
+    assert_eq!(shown.sources, ["us.edge@1", "local@1"]);
 }
 
 /// A dry run leaves no audit record in the region, so it must not tell whether a guess of a value is right.

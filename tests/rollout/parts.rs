@@ -17,7 +17,8 @@ fn connect(node: &Node, labels: &[(&str, &str)]) -> Agent {
 /// Waits until the agent's latest offer has this text, and applies it.
 fn apply(node: &Node, agent: &mut Agent, text: &str) {
     agent.wait_until(text, |agent| {
-        let mut files = agent.offers.last().and_then(|it| it.config.as_ref()).into_iter().flat_map(|it| it.config_map.values());
+        let mut files =
+            agent.offers.last().and_then(|it| it.config.as_ref()).into_iter().flat_map(|it| it.config_map.values());
         files.any(|file| file.body == text)
     });
     agent.apply();
@@ -35,7 +36,10 @@ fn each_agent_gets_its_own_parts_and_values_or_keeps_what_it_runs() {
     node.create_version("zone", "b: ${ampora:label.zone}\n");
     node.create_version("rack", "b: rack\n");
     let part = |name: &str| Part { name: name.to_owned(), selector: Some(name.to_owned()), ..Part::default() };
-    node.call(&requests::put_group("edge", &PutGroup { parts: Some(vec![part("zone"), part("rack")]), ..PutGroup::default() }));
+    node.call(&requests::put_group(
+        "edge",
+        &PutGroup { parts: Some(vec![part("zone"), part("rack")]), ..PutGroup::default() },
+    ));
     apply(&node, &mut zoned, "a: 1\nb: \"x: $${env:Y}\"\n");
 
     // No member had both parts when they were checked.
