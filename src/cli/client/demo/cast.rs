@@ -1,5 +1,5 @@
 //! The groups and agents of the demo. Node agents and the agents of a payment service send to gateways, which send to
-//! three backends. The payment service sends its logs straight to a fourth.
+//! three backends. The payment service sends its logs straight to a fourth. Two groups share a part.
 
 use ampora_simulate::Profile;
 
@@ -9,8 +9,9 @@ pub(super) type Configuration = (&'static str, &'static str);
 const NODE_AGENT: Configuration = ("node-agent", include_str!("node-agent.yaml"));
 const GATEWAY: Configuration = ("gateway", include_str!("gateway.yaml"));
 const PAYMENT_AGENT: Configuration = ("payments", include_str!("payments.yaml"));
+const LONG_RETRY: Configuration = ("long-retry", include_str!("long-retry.yaml"));
 
-pub(super) const CONFIGURATIONS: [Configuration; 3] = [NODE_AGENT, GATEWAY, PAYMENT_AGENT];
+pub(super) const CONFIGURATIONS: [Configuration; 4] = [NODE_AGENT, GATEWAY, PAYMENT_AGENT, LONG_RETRY];
 
 /// A group, with the agents that it selects.
 pub(super) struct Group {
@@ -19,6 +20,7 @@ pub(super) struct Group {
     pub(super) env: &'static str,
     pub(super) role: &'static str,
     pub(super) configuration: Configuration,
+    pub(super) parts: &'static [Configuration],
     pub(super) addresses: &'static [&'static str],
     /// The spans, metric points and log records that each agent receives per second. `None` leaves telemetry off.
     pub(super) traffic: Option<[u32; 3]>,
@@ -31,6 +33,7 @@ pub(super) const PROD_NODES: Group = Group {
     env: "prod",
     role: "node",
     configuration: NODE_AGENT,
+    parts: &[],
     addresses: &[],
     traffic: Some([310, 840, 190]),
     agents: &[("eu-west", 52, Profile::Idle), ("us-east", 40, Profile::Idle), ("ap-south", 8, Profile::Silent)],
@@ -41,6 +44,7 @@ pub(super) const PAYMENTS: Group = Group {
     env: "prod",
     role: "payments",
     configuration: PAYMENT_AGENT,
+    parts: &[LONG_RETRY],
     addresses: &[],
     traffic: Some([730, 240, 410]),
     agents: &[("eu-west", 20, Profile::Idle)],
@@ -51,6 +55,7 @@ pub(super) const PROD_GATEWAYS: Group = Group {
     env: "prod",
     role: "gateway",
     configuration: GATEWAY,
+    parts: &[],
     addresses: &["gateway.example.com"],
     // Together, the gateways receive what the two groups above send them.
     traffic: Some([1_900, 3_700, 792]),
@@ -62,6 +67,7 @@ const STAGING: Group = Group {
     env: "staging",
     role: "node",
     configuration: NODE_AGENT,
+    parts: &[LONG_RETRY],
     addresses: &[],
     traffic: None,
     agents: &[("eu-west", 22, Profile::Idle), ("us-east", 2, Profile::CrashLooping)],

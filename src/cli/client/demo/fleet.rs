@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_rest::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
 use ampora_rest::rollouts::START_ROLLOUT;
 use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
@@ -137,11 +137,12 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
     Ok(())
 }
 
-/// Creates or updates a group, and assigns it the newest version of its configuration.
+/// Creates or updates a group, and assigns it the newest versions of its configuration and parts.
 async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliError> {
     let request = PutGroup {
         selector: Some(format!("env={}, role={}", group.env, group.role)),
         configuration: Some(Some(newest(group))),
+        parts: Some(group.parts.iter().map(|&(name, _)| Part { name: name.to_owned(), ..Part::default() }).collect()),
         pace: Some(pace),
         telemetry: Some(if group.traffic.is_some() { Telemetry::On } else { Telemetry::Off }),
         addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),
