@@ -53,6 +53,14 @@ pub struct ConfigHash(pub [u8; 32]);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReleaseId(pub [u8; 16]);
 
+/// Identifies one value of a secret. It is random, so it tells nothing about the value, and no restore reuses it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ValueId(pub [u8; 16]);
+
+/// The public name of a key that encrypts secrets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct KeyId(pub [u8; 16]);
+
 /// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
@@ -78,3 +86,5 @@ macro_rules! hex {
 hex!(ConfigHash);
 hex!(ReleaseId);
 hex!(BodyHash);
+hex!(ValueId);
+hex!(KeyId);

@@ -422,6 +422,20 @@ pub enum Rejection {
     /// The link to another cluster cannot be changed in this way.
     #[error(transparent)]
     Region(#[from] RegionRejection),
+    /// The secret does not exist.
+    #[error("there is no secret {0}")]
+    UnknownSecret(Arc<str>),
+    /// A group uses the secret, or its open rollout may return to it.
+    #[error("group {group} uses secret {secret}")]
+    SecretInUse {
+        /// The secret.
+        secret: Arc<str>,
+        /// The first group that uses it.
+        group: Arc<str>,
+    },
+    /// The release to which a group would return has a value that was revoked or lost.
+    #[error("the earlier release of group {0} has a revoked secret: name its version to get it with the current value")]
+    SecretRevoked(Arc<str>),
 }
 
 /// Why a change to the link to another cluster was rejected.

@@ -18,7 +18,9 @@ pub use crate::fleet::agents::node_batch::SessionOp;
 pub use crate::fleet::agents::note_read::RawBody;
 pub use crate::fleet::agents::note_silence::SilenceNote;
 pub use crate::fleet::backups::note_snapshot::SnapshotStep;
-pub use crate::fleet::changes::{Arrival, Assign, Edit, PutGroup, Rendered, RolloutCommand, SetLabels, Start};
+pub use crate::fleet::changes::{
+    Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+};
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
 pub use crate::fleet::groups::move_overlays::EndedPart;
@@ -215,6 +217,8 @@ proposals! {
     NoteBackup(NoteBackup) in backups::note_backup,
     StreamLogs(StreamLogs) in agents::stream_logs,
     MoveOverlays(MoveOverlays) in groups::move_overlays,
+    PutKeyring(PutKeyring) in secrets::put_keyring,
+    NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
 }
 
 impl Proposal {

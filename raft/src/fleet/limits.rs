@@ -318,3 +318,15 @@ pub const LOG_STREAMS_MAX: usize = 64;
 
 /// The longest time for which one request opens a log stream.
 pub const LOG_STREAM_SECONDS_MAX: u32 = 3600;
+
+/// The maximum number of secrets.
+pub const SECRETS_MAX: usize = 1_000;
+
+/// The maximum number of current and earlier values of all secrets. Every node keeps them in memory.
+pub const SECRET_VALUES_MAX: usize = 4_000;
+
+/// The maximum size of the value of a secret. A private key with its certificates fits.
+pub const SECRET_BYTES_MAX: usize = 16 * 1024;
+
+/// The maximum number of data keys. Each rotation of the secrets key adds one, which stays while values need it.
+pub const DATA_KEYS_MAX: usize = 256;

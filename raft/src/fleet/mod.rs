@@ -34,6 +34,7 @@ mod read;
 pub(crate) mod regions;
 pub(crate) mod retention;
 pub(crate) mod rollouts;
+pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
 pub(crate) mod tables;

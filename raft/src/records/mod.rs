@@ -33,6 +33,7 @@ mod region;
 mod release;
 mod rollout;
 mod rollout_plan;
+mod secret;
 mod silence;
 mod synopsis;
 mod telemetry;
@@ -74,6 +75,7 @@ pub use rollout::{
     StageProgress, StageState,
 };
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
+pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
 pub use telemetry::{LogStream, TelemetryOffer};

@@ -9,8 +9,8 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, HashKey, ReleaseRef, Variables};
-use crate::ids::ConfigHash;
+use super::{AgentRecord, HashKey, ReleaseRef, UsedSecrets, Variables};
+use crate::ids::{ConfigHash, ValueId};
 use crate::selector::Selector;
 
 /// The inputs of a release whose files differ between agents, or are merged from parts.
@@ -33,6 +33,8 @@ pub struct Source {
     pub hash: ConfigHash,
     /// The labels to which the files refer, sorted by key.
     pub labels: Vec<LabelUse>,
+    /// The secrets to which the files refer.
+    pub secrets: UsedSecrets,
 }
 
 /// A label whose value goes into the files.
@@ -94,17 +96,20 @@ pub struct Unrenderable {
 impl Source {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
-        Self { template, hash, labels: Vec::new() }
+        Self { template, hash, labels: Vec::new(), secrets: UsedSecrets::new() }
     }
 
-    /// Returns `true` if the files are the same for every agent.
+    /// Returns `true` if the files need no further value.
     pub fn is_fixed(&self) -> bool {
-        self.labels.is_empty()
+        self.labels.is_empty() && self.secrets.is_empty()
     }
 
     /// Adds all that decides the files, apart from the agent, to a hash.
     fn add_to(&self, digest: &mut Sha256) {
         digest.update(self.hash.0);
+        for value in self.secrets.values() {
+            digest.update(value.map_or([0; 16], |id| id.0));
+        }
     }
 }
 
@@ -149,7 +154,7 @@ impl AgentRecord {
     }
 
     /// Returns the hash under which the agent is offered a release. It changes only with the agent's own inputs: the
-    /// configuration, the parts that apply to it, and the values of the labels that these use.
+    /// configuration, the parts that apply to it, and the values of the labels and secrets that these use.
     #[inline]
     pub fn hash_of(&self, release: &ReleaseRef) -> ConfigHash {
         if release.recipe.is_none() && self.course.overlay.is_none() {
@@ -172,12 +177,15 @@ impl AgentRecord {
         if base.is_fixed() && parts.peek().is_none() {
             return base.hash;
         }
+        let has_secrets = has_values && self.secrets_of(release).next().is_some();
         let mut digest = Sha256::new().chain_update(key.0).chain_update("offer");
         for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|it| (&it.source, it.overrides))) {
             source.add_to(&mut digest);
             digest.update([u8::from(overrides)]);
             for label in source.labels.iter().filter(|_| has_values) {
                 add_text(&mut digest, self.label(&label.key).flatten());
+                // Only a label that the agent cannot choose may decide where a secret goes.
+                digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
             }
         }
         ConfigHash(digest.finalize().into())
@@ -187,6 +195,18 @@ impl AgentRecord {
     pub fn parts_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {
         let own = release.parts().iter().filter(|part| part.applies_to(self));
         own.chain(self.temporary_parts().iter().map(|temporary| &temporary.part))
+    }
+
+    /// Returns the secrets in the agent's files of a release, each with its value. A secret may come several times.
+    pub fn secrets_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = (&'a Arc<str>, Option<ValueId>)> {
+        let parts = release.parts().iter().filter(|part| !part.source.secrets.is_empty() && part.applies_to(self));
+        let sources = release.recipe.iter().map(|recipe| &recipe.base).chain(parts.map(|part| &part.source));
+        sources.flat_map(|source| &source.secrets).map(|(name, value)| (name, *value))
+    }
+
+    /// Returns `true` if an enrollment token or an operator has given the agent this label.
+    pub fn has_server_label(&self, key: &str) -> bool {
+        self.server_labels.iter().any(|(name, _)| **name == *key)
     }
 
     /// Returns the key of a label that the agent lacks, and that its files of a release need.

@@ -31,7 +31,7 @@ pub struct Release {
     pub variables: Variables,
 }
 
-/// Names a release, and holds the facts about it that decisions need. It contains no secret.
+/// Names a release, and holds the facts about it that decisions need. It contains no value of a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseRef {
     /// The identity. Versions with equal files have the same one, whatever their names and numbers.
@@ -49,7 +49,7 @@ pub struct ReleaseRef {
     pub telemetry: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
-    /// The parts and labels; `None` if the release has neither.
+    /// The parts, labels and secrets; `None` if the release has none of them.
     pub recipe: Option<Arc<Recipe>>,
 }
 

@@ -13,6 +13,7 @@ mod log;
 mod proposals;
 mod regions;
 mod rows;
+mod secrets;
 mod silence;
 
 use std::collections::BTreeMap;

@@ -224,6 +224,7 @@ fn proposals() -> Vec<Proposal> {
     samples.push(super::silence::proposal());
     samples.push(ampora_raft::proposal::StreamLogs { agent: uid(1), seconds: 300 }.into());
     samples.extend(super::regions::proposals());
+    samples.extend(super::secrets::proposals());
     samples.extend(access::tokens());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();

@@ -244,7 +244,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
-    [rows, super::regions::rows()].concat()
+    [rows, super::regions::rows(), super::secrets::rows()].concat()
 }
 
 #[test]
@@ -320,6 +320,9 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Release(ReleaseId([9; 16])),
         RowKey::StagedEdits(265, 266),
         RowKey::LogStream(uid(1)),
+        RowKey::Secret("token".into()),
+        RowKey::SecretValue(super::secrets::VALUE),
+        RowKey::Keyring,
     ];
     let mut names = Vec::new();
     for key in keys {

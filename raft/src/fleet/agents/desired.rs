@@ -89,7 +89,7 @@ impl Fleet {
     /// Returns the release that a group gives one of its members now.
     fn given_by<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<(&'a ReleaseRef, Basis)> {
         let open = self.open_rollout(&group.name).filter(|open| open.is_active());
-        if let Some(open) = open.filter(|open| open.is_under_way() && agent.can_run(&open.to)) {
+        if let Some(open) = open.filter(|open| open.is_under_way() && self.may_give(agent, &open.to)) {
             let may_offer =
                 open.may_offer() || open.state == RolloutState::Paused && mutants::is_active(Mutant::PauseIgnored);
             // An agent without a configuration has nothing to lose, so it does not wait for a group's first release.
@@ -135,7 +135,11 @@ impl Fleet {
     fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
         let given_up = agent.trial().filter(|it| agent.course.release == Some(it.release) && self.is_given_up(it));
         let release = self.release(given_up.map_or(agent.course.release, |trial| trial.way_back)?)?;
-        Some(&release.reference).filter(|release| agent.can_run(release))
+        Some(&release.reference).filter(|release| self.may_give(agent, release))
+    }
+
+    fn may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
+        agent.can_run(release) && !self.is_revoked_for(agent, release)
     }
 
     /// Returns `true` if the trial has failed, or its rollout has been withdrawn.
@@ -146,7 +150,7 @@ impl Fleet {
 
 /// Returns the settled release of a group, unless the member must wait for a rollout or cannot run the release.
 fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
-    let settled = group.settled.as_ref().filter(|settled| agent.can_run(settled))?;
+    let settled = group.settled.as_ref().filter(|settled| fleet.may_give(agent, settled))?;
     // The bridge may have collectors that are newer than the backup.
     if group.admission == Admission::Restored && is_restarted_bridge(agent) {
         return None;

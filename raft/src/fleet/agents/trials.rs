@@ -341,6 +341,12 @@ impl Fleet {
     /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
     /// That changes the row of the agent.
     pub(in crate::fleet) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        // The files may have been refused for the hosts of a secret, which can change without a new release.
+        if let Some(before) = self.agents.get(&uid).filter(|agent| !agent.course.unrenderable.is_empty()).cloned() {
+            let mut agent = (*before).clone();
+            Arc::make_mut(&mut agent.course).unrenderable = Box::default();
+            self.put_followed_agent(cx, &before, agent);
+        }
         if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned() {
             let mut agent = (*before).clone();
             let way_back = self.way_back_of(&agent);

@@ -151,6 +151,8 @@ impl Fleet {
             let target = target.ok_or_else(nothing_to_revert)?;
             if self.quarantine(name, target.id).is_some() {
                 return Err(Rejection::VersionQuarantined(Arc::clone(name)));
+            } else if self.is_revoked(&target) {
+                return Err(Rejection::SecretRevoked(Arc::clone(name)));
             }
             session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Reverted;
             Some(target)
@@ -233,7 +235,7 @@ impl Fleet {
     }
 
     /// Returns a copy of a group if it has the revision that the operator expects.
-    fn group_at_revision(&self, name: &Arc<str>, expected: Option<u64>) -> Result<Group, Rejection> {
+    pub(super) fn group_at_revision(&self, name: &Arc<str>, expected: Option<u64>) -> Result<Group, Rejection> {
         let stored = self.groups.get(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
         check_revision(Some(stored), expected)?;
         Ok((**stored).clone())
@@ -265,7 +267,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
 }
 
 /// Sets the assigned release. A group without one has no settled release either.
-fn assign(group: &mut Group, release: Option<ReleaseRef>) {
+pub(super) fn assign(group: &mut Group, release: Option<ReleaseRef>) {
     match &release {
         None => group.previous = group.settled.take().or(group.previous.take()),
         // The same release may come under a new name.

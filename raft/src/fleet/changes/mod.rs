@@ -5,8 +5,10 @@
 //! rollouts that follow from that. See `docs/adr/2026-12-26-changes.md`.
 
 mod edit_group;
+mod edit_secret;
 mod invited;
 mod parts;
+mod renew_secret;
 mod request;
 mod roll_out;
 mod set_labels;
@@ -17,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_flow::Signal;
+pub use edit_secret::PutSecret;
 pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
@@ -81,10 +84,13 @@ impl Fleet {
         for change in audited {
             self.audit_edit(cx, before, change);
         }
-        let is_effective = !self.changed_groups(before).is_empty() || !self.changed_configurations(before).is_empty();
+        let is_effective = !self.changed_groups(before).is_empty()
+            || !self.changed_configurations(before).is_empty()
+            || !self.secrets.changed_since(&before.secrets).is_empty();
         if is_effective {
             self.meta_mut().last_change = cx.index;
             self.drop_unused_releases(cx, session.intents.len());
+            self.drop_unused_values(cx);
             self.drop_old_rollouts(cx, session.intents.len());
         }
         if is_effective || change.staged.is_some() {
@@ -131,6 +137,9 @@ impl Fleet {
             Edit::Lift { name, revision } => self.lift_quarantine(cx, session, name, *revision),
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
+            Edit::PutSecret(put) => self.put_secret(cx, put),
+            Edit::DeleteSecret { name } => self.delete_secret(cx, name),
+            Edit::RenewSecret { group, secret } => self.renew_secret(cx, session, group, secret),
             Edit::PauseAll => {
                 self.pause_all(cx);
                 Ok(())
@@ -157,6 +166,9 @@ impl Fleet {
             Edit::CreateVersion(_)
             | Edit::DeleteGroup { .. }
             | Edit::SetLabels(_)
+            | Edit::PutSecret(_)
+            | Edit::DeleteSecret { .. }
+            | Edit::RenewSecret { .. }
             | Edit::PauseAll
             | Edit::Arrive(_) => None,
         });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{RolloutCommand, SetLabels};
+use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::ids::{ConfigHash, ReleaseId, RolloutId};
 use crate::proposal::{CreateVersion, Proposal};
 use crate::records::{ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
@@ -74,6 +74,20 @@ pub enum Edit {
     PauseAll,
     /// States that the other edits move agents into a group.
     Arrive(Arrival),
+    /// Creates or changes a secret.
+    PutSecret(PutSecret),
+    /// Removes a secret that no group uses, and revokes its values.
+    DeleteSecret {
+        /// The secret.
+        name: Arc<str>,
+    },
+    /// Assigns a group its release again, with the current value of a secret.
+    RenewSecret {
+        /// The group.
+        group: Arc<str>,
+        /// The secret.
+        secret: Arc<str>,
+    },
 }
 
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.

@@ -113,8 +113,15 @@ impl Fleet {
         let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
         let ways_back = self.open_rollouts().flat_map(|open| open.ways_back.iter().copied());
         let used: BTreeSet<_> = of_groups.chain(of_rollouts).map(|release| release.id).chain(ways_back).collect();
+        // A new value of a secret is carried over to the release that a group has withdrawn.
+        let withdrawn: BTreeSet<_> = self.groups.values().filter_map(|group| group.withdrawn).collect();
         let unused = self.releases.iter().filter(|(id, release)| {
-            !used.contains(*id) && (self.derived.release_users.get(*id).is_none() || !self.has_files(release))
+            let is_given = self.derived.release_users.get(*id).is_some();
+            // An agent may report the secrets of a release even after its files have been deleted.
+            let has_secrets = release.reference.secrets().next().is_some();
+            let is_kept =
+                if has_secrets { is_given || withdrawn.contains(*id) } else { is_given && self.has_files(release) };
+            !used.contains(*id) && !is_kept
         });
         let unused: Vec<_> = unused.map(|(id, _)| *id).take(RELEASES_STEP + added).collect();
         for id in unused {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
 
 /// A field of a row key.
 pub(super) trait Key: Sized {
@@ -46,6 +46,7 @@ fixed_size! {
     u64: u64::to_be_bytes, u64::from_be_bytes;
     u128: u128::to_be_bytes, u128::from_be_bytes;
     ReleaseId: |Self(id)| id, Self;
+    ValueId: |Self(id)| id, Self;
     InstanceUid: InstanceUid::into_bytes, InstanceUid::from_bytes;
     ConfigHash: |Self(hash)| hash, Self;
     NodeId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::containers::{Keyless, OnDisk, Required, Single, Table};
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
 use crate::proposal::StageEdits;
 use crate::records::*;
 
@@ -83,6 +83,12 @@ declare::tables! {
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
     /// The stream of an agent's own log. It may have ended.
     32 log_streams: Table<LogStream> as LogStream(agent: InstanceUid), parts: 1, on_restore: clear;
+    /// A secret.
+    33 secrets: Table<Secret> as Secret(name: Arc<str>), parts: 1, user_data: "secrets";
+    /// An encrypted value of a secret.
+    34 secret_values: Table<SecretValue> as SecretValue(id: ValueId), parts: 6;
+    /// The encrypted keys of the values.
+    35 keyring: Single<Keyring> as Keyring, parts: 7;
 }
 
 /// Describes the rows of one table.

@@ -5,6 +5,7 @@
 
 pub(super) mod changes;
 mod cluster;
+mod secrets;
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use proptest::collection::vec;
@@ -297,6 +298,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         2 => cleanup().boxed(),
         3 => changes::rollouts().boxed(),
         2 => tokens().boxed(),
+        1 => secrets::proposals().boxed(),
         4 => cluster::proposals().boxed(),
         1 => cluster::under_lease(dispatches()).boxed(),
         1 => cluster::under_lease(cluster::under_lease(changes::rollouts())).boxed(),

@@ -48,7 +48,12 @@ pub(crate) fn release(version: u32) -> ReleaseRef {
 }
 
 fn source() -> Source {
-    Source { template: hash(1), hash: hash(2), labels: vec![LabelUse { key: "zone".into(), has_default: true }] }
+    Source {
+        template: hash(1),
+        hash: hash(2),
+        labels: vec![LabelUse { key: "zone".into(), has_default: true }],
+        secrets: [("token".into(), Some(crate::secrets::VALUE))].into(),
+    }
 }
 
 pub(crate) fn rendered() -> Rendered {

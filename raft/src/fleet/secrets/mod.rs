@@ -1,0 +1,97 @@
+//! Reads secrets, and keeps their values while releases use them. A [`Change`](crate::proposal::Change) edits them.
+
+pub(crate) mod note_key_export;
+pub(crate) mod put_keyring;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Fleet;
+use super::context::Context;
+use super::limits::RELEASES_STEP;
+use crate::ids::ValueId;
+use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Secret, SecretValue};
+
+impl Fleet {
+    /// Returns a secret.
+    pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
+        self.secrets.get(name)
+    }
+
+    /// Iterates over the secrets whose names sort after `after`, or over all.
+    pub fn secrets(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Secret>> + use<'_> {
+        self.secrets.after(after.map(Arc::from))
+    }
+
+    /// Returns a value of a secret.
+    pub fn secret_value(&self, id: ValueId) -> Option<&Arc<SecretValue>> {
+        self.secret_values.get(&id)
+    }
+
+    /// Iterates over the current and earlier values of all secrets.
+    pub fn secret_values(&self) -> impl Iterator<Item = &Arc<SecretValue>> {
+        self.secret_values.values()
+    }
+
+    /// Returns the encrypted keys.
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Returns `true` if the value of a secret was lost with its key, so that it has to be set again.
+    pub fn is_lost(&self, secret: &Secret) -> bool {
+        self.secret_value(secret.value).is_none_or(|value| self.keyring.has_lost(&value.sealed))
+    }
+
+    /// Returns `true` if a value has been neither revoked nor lost.
+    pub fn may_offer_value(&self, id: ValueId) -> bool {
+        self.secret_value(id).is_some_and(|value| !value.is_revoked && !self.keyring.has_lost(&value.sealed))
+    }
+
+    /// Returns `true` if a release has a value that was revoked or lost.
+    pub fn is_revoked(&self, release: &ReleaseRef) -> bool {
+        release.secret_values().any(|id| !self.may_offer_value(id))
+    }
+
+    /// Returns `true` if an agent must not get a release, because its files would have a value that was revoked or lost.
+    /// An agent that runs these files keeps them.
+    pub(in crate::fleet) fn is_revoked_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
+        self.is_revoked(release)
+            && agent.secrets_of(release).filter_map(|(_, id)| id).any(|id| !self.may_offer_value(id))
+            && !agent.stays_on(release)
+    }
+
+    /// Returns the values in the releases that an agent was given, and may therefore still report.
+    pub fn values_given_to<'a>(&'a self, agent: &'a AgentRecord) -> impl Iterator<Item = ValueId> + 'a {
+        let way_back = agent.trial().filter(|trial| trial.confirmed_at.is_none()).and_then(|trial| trial.way_back);
+        let given = agent.course.release.into_iter().chain(way_back).filter_map(|id| self.releases.get(&id));
+        given.flat_map(|release| release.reference.secret_values())
+    }
+
+    /// Iterates over the groups whose assigned or settled release refers to a secret. Visits every group.
+    pub fn groups_using<'a>(&'a self, secret: &'a str) -> impl Iterator<Item = &'a Arc<Group>> {
+        self.groups
+            .values()
+            .filter(|group| group.assigned.iter().chain(&group.settled).any(|it| it.uses_secret(secret)))
+    }
+
+    /// Removes some of the values that neither a secret nor a release has.
+    pub(in crate::fleet) fn drop_unused_values(&mut self, cx: &mut Context<'_>) {
+        if self.secret_values.len() == self.secrets.len() {
+            return;
+        }
+        let of_releases = self.releases.values().flat_map(|release| release.reference.secret_values());
+        let used: BTreeSet<_> = self.secrets.values().map(|secret| secret.value).chain(of_releases).collect();
+        let unused = self.secret_values.values().map(|value| value.id).filter(|id| !used.contains(id));
+        for id in unused.take(RELEASES_STEP).collect::<Vec<_>>() {
+            self.secret_values.remove(cx, &id);
+            self.revise_keyring(cx, Keyring::clone(&self.keyring));
+        }
+    }
+
+    /// Stores the keyring with a new revision, from which nodes learn that they have to read the values again.
+    pub(in crate::fleet) fn revise_keyring(&mut self, cx: &mut Context<'_>, keyring: Keyring) {
+        let revision = self.keyring.revision.saturating_add(1);
+        self.keyring.set(cx, Keyring { revision, ..keyring });
+    }
+}

@@ -1,0 +1,72 @@
+//! Writes values in the forms in which collectors repeat them, and checks that none survives.
+
+use base64::engine::general_purpose::STANDARD;
+use proptest::prelude::*;
+
+use super::*;
+
+const REFERENCE: &str = "${ampora:secret.token}";
+
+fn scrubbed(value: &str, text: &str) -> String {
+    let scrubber = Scrubber::new([("token", value), ("other", "an unrelated value")].into_iter());
+    scrubber.scrub(text.as_bytes(), 0).map_or_else(|| text.to_owned(), |bytes| String::from_utf8(bytes).unwrap())
+}
+
+fn json(text: &str) -> String {
+    serde_json::to_string(text).unwrap().replace('<', "\\u003c")
+}
+
+#[test]
+fn a_value_becomes_its_reference_and_the_rest_stays() {
+    let text = "a: Bearer pa$$word$$\nb: 'pa$word$'\nc: password\n";
+    assert_eq!(scrubbed("pa$word$", text), format!("a: Bearer {REFERENCE}\nb: '{REFERENCE}'\nc: password\n"));
+}
+
+#[test]
+fn a_value_of_several_lines_is_found_in_a_block() {
+    let text = "key: |\n    -----BEGIN-----\n    MIIE+vQ\n    -----END-----\nnext: 1\n";
+    assert_eq!(
+        scrubbed("-----BEGIN-----\nMIIE+vQ\n-----END-----\n", text),
+        format!("key: |\n    {REFERENCE}\nnext: 1\n")
+    );
+}
+
+#[test]
+fn a_value_is_found_in_a_host_name() {
+    assert_eq!(scrubbed("Tenant-A7", "tenant-a7.example:443"), format!("{REFERENCE}.example:443"));
+}
+
+#[test]
+fn overlapping_values_leave_nothing_of_either() {
+    let scrubber = Scrubber::new([("a", "12345678"), ("b", "345678abcd")].into_iter());
+    assert_eq!(scrubber.scrub(b"<12345678abcd>", 0).unwrap(), b"<${ampora:secret.a}>");
+    assert_eq!(scrubber.scrub(b"<12345678>", 9), None);
+}
+
+proptest! {
+    #[test]
+    fn no_form_of_a_value_survives(middle in r#"[a-fnux0-9 "'\\$%+<&:#{\n\té😀]{0,16}"#, user in "[a-z]{0,3}") {
+        let value = format!("QQQQ{middle}ZZZZ");
+        let forms = [
+            value.clone(),
+            json(&value),
+            json(&json(&value.replace('$', "$$"))),
+            format!("'{}'", value.replace('\'', "''")),
+            json(&value).replace('😀', "\\U0001F600").replace('é', "\\xE9"),
+            value.replace('\n', "\n      "),
+            utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string().replace("%20", "+"),
+        ];
+        for form in forms {
+            let result = scrubbed(&value, &format!("error: {form}."));
+            prop_assert!(result.contains(REFERENCE) && !result.contains(['Q', 'Z']), "{form} became {result}");
+        }
+        let basic = STANDARD.encode(format!("{user}:{value}"));
+        prop_assert!(scrubbed(&value, &basic).len() <= REFERENCE.len() + 10);
+        prop_assert!(scrubbed(&value, &basic).contains(REFERENCE));
+    }
+
+    #[test]
+    fn any_bytes_can_be_scrubbed(text in proptest::collection::vec(proptest::sample::select(&b"\\%uUx0aF\xff"[..]), 0..40)) {
+        Scrubber::new([("token", "aaFF00aa")].into_iter()).scrub(&text, 0);
+    }
+}
