@@ -27,6 +27,7 @@ use super::convert::LargeParts;
 use super::enrollment::{self, EnrollError};
 use super::identity::{self, Arrival, MessageRoute};
 use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
+use super::scrub::{self, Scrub};
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{convert, delivery, desired, homes, last_seen, recorder, shared_uid, transitions};
@@ -87,7 +88,7 @@ pub fn handle(
     attached_agent: Option<Arc<Agent>>,
     incoming: Result<Incoming, Box<Malformed>>,
 ) -> Reply {
-    let incoming = match incoming {
+    let mut incoming = match incoming {
         Ok(incoming) => incoming,
         Err(malformed) => {
             frames::count_rejected(RejectReason::Malformed);
@@ -96,6 +97,11 @@ pub fn handle(
         }
     };
     let sent_uid = incoming.uid;
+    if scrub::has_text(&incoming.message)
+        && let Some(scrub) = Scrub::of(server, sent_uid)
+    {
+        scrub.message(&mut incoming.message);
+    }
     frames::count_received(message_kind(&incoming.message));
     let Some(arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);

@@ -43,6 +43,7 @@ pub mod recorder;
 pub mod registry;
 pub mod report_limiter;
 pub mod reports;
+mod scrub;
 pub mod server;
 pub mod shared_uid;
 pub mod silence;

@@ -1,7 +1,7 @@
 //! Renders offers (the messages that send a configuration to an agent).
 //!
 //! Each combination of a release and parts is read, merged and encoded only once, and kept in a size-limited LRU cache.
-//! If its files use labels, the cache holds their template, and each offer only fills in the values of its agent.
+//! If its files use labels or secrets, the cache holds their template, and each offer only fills in the values.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +16,8 @@ use ampora_proto::frame::encode_offer;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, HashKey, Release};
+use ampora_raft::records::{AgentRecord, HashKey, Release, ReleaseRef};
+use ampora_secrets::Vault;
 use bytes::Bytes;
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -77,6 +78,9 @@ pub enum OfferError {
     /// The fleet has changed since the session chose the offer. The session will learn of that.
     #[error("the offer is out of date")]
     Outdated,
+    /// The files have a secret that this node cannot read, or that has been revoked.
+    #[error("a secret of the offer is not available")]
+    SecretUnavailable,
     /// The agent's parts conflict, or one of its values is refused. Every node would find the same.
     #[error(transparent)]
     Unrenderable(CompositionError),
@@ -92,6 +96,7 @@ impl OfferCache {
         &self,
         hash: ConfigHash,
         consensus: &Consensus,
+        vault: &Vault,
         record: impl FnOnce(&Fleet) -> Option<Arc<AgentRecord>>,
     ) -> Result<Bytes, Arc<OfferError>> {
         if let Some(Prepared::Encoded(offer)) = self.cached.lock().find(hash) {
@@ -105,10 +110,10 @@ impl OfferCache {
         };
         let files = match self.prepare(&release, &agent, hash, consensus).await? {
             Prepared::Encoded(offer) => return Ok(offer),
-            Prepared::Template(template) => template.fill(|kind, name| value_of(&agent, kind, name)),
-            Prepared::Invalid(error) => Err(CompositionError::clone(&error)),
+            Prepared::Template(template) => fill(&template, &agent, &release.reference, &consensus.view().fleet, vault),
+            Prepared::Invalid(error) => Err(OfferError::Unrenderable(CompositionError::clone(&error))),
         };
-        Ok(encode_offer(&files.map_err(OfferError::Unrenderable)?, hash.0))
+        Ok(encode_offer(&files?, hash.0))
     }
 
     async fn prepare(&self, release: &Release, agent: &AgentRecord, hash: ConfigHash, consensus: &Consensus) -> Loaded {
@@ -130,12 +135,37 @@ impl OfferCache {
     }
 }
 
-/// Returns the value that a reference has for an agent.
-fn value_of<'a>(agent: &'a AgentRecord, kind: ValueKind, name: &str) -> Option<&'a str> {
-    match kind {
-        ValueKind::Label => agent.label(name).flatten(),
-        ValueKind::Secret | ValueKind::Variable => None,
+/// Fills in the labels and secrets of an agent. This is the only place where a value of a secret enters files.
+fn fill(
+    template: &Composition,
+    agent: &AgentRecord,
+    release: &ReleaseRef,
+    fleet: &Fleet,
+    vault: &Vault,
+) -> Result<Files, OfferError> {
+    let (mut secrets, mut contents) = (BTreeMap::new(), None);
+    for id in agent.secrets_of(release).filter_map(|(_, value)| value) {
+        // A default must never stand in for a value that exists.
+        let text =
+            contents.get_or_insert_with(|| vault.contents(fleet)).value(id).filter(|_| fleet.may_offer_value(id));
+        let (stored, text) = fleet.secret_value(id).zip(text).ok_or(OfferError::SecretUnavailable)?;
+        secrets.insert(&*stored.secret, (&stored.hosts[..], Arc::clone(text)));
     }
+    if !secrets.is_empty() {
+        // No preview may have seen this combination of parts.
+        let hosts_of = |name: &str| secrets.get(name).map_or(&[][..], |(hosts, _)| *hosts);
+        template.check_hosts(hosts_of).map_err(OfferError::Unrenderable)?;
+        let is_reported = |key: &str| agent.label(key).flatten().is_some() && !agent.has_server_label(key);
+        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| is_reported(key)) {
+            return Err(OfferError::Unrenderable(CompositionError::ReportedEndpoint(origin, key.to_owned())));
+        }
+    }
+    let files = template.fill(|kind, name| match kind {
+        ValueKind::Label => agent.label(name).flatten(),
+        ValueKind::Secret => secrets.get(name).map(|(_, text)| &**text),
+        ValueKind::Variable => None,
+    });
+    files.map_err(OfferError::Unrenderable)
 }
 
 /// Returns the release that gives an agent the offer with this hash.
@@ -166,7 +196,11 @@ async fn load(
             (Ok(it), Some(hash)) if it.template().references().is_empty() => {
                 Prepared::Encoded(encode_offer(it.template().files(), hash.0))
             }
-            (Ok(composition), _) => Prepared::Template(Arc::new(composition)),
+            // The check parses the files once, which must not happen on the threads of agents.
+            (Ok(it), _) => match it.check_hosts(|_| &[]) {
+                Ok(()) => Prepared::Template(Arc::new(it)),
+                Err(error) => Prepared::Invalid(Arc::new(error)),
+            },
             (Err(error), _) => Prepared::Invalid(Arc::new(error)),
         })
     };

@@ -98,7 +98,7 @@ async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Resu
             None => Arc::clone(record),
         })
     };
-    server.offers.get(ConfigHash(hash), &server.consensus, latest_record).await
+    server.offers.get(ConfigHash(hash), &server.consensus, &server.vault, latest_record).await
 }
 
 /// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
@@ -111,7 +111,10 @@ fn note_failed_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32], error:
         server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);
     } else if !matches!(error, OfferError::Outdated) {
         metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
-        tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+        // The readiness of the node tells of a missing key, which would otherwise be logged for every message.
+        if !matches!(error, OfferError::SecretUnavailable) {
+            tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use ampora_proto::wire;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{AgentRecord, ConfigStatus, Session, Transport};
+use ampora_secrets::Vault;
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
@@ -53,6 +54,8 @@ pub struct AgentSettings {
 pub struct ServerParts {
     /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
+    /// The keys that open the values of secrets.
+    pub vault: Arc<Vault>,
     /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
@@ -79,6 +82,8 @@ pub struct ServerParts {
 pub struct AgentServer {
     /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
+    /// The keys that open the values of secrets.
+    pub vault: Arc<Vault>,
     /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
@@ -153,6 +158,7 @@ impl AgentServer {
         Arc::new(Self {
             batches: Arc::new(Batcher::new(parts.liveness.epoch())),
             consensus: parts.consensus,
+            vault: parts.vault,
             clock: parts.clock,
             entropy: parts.entropy,
             proposer: parts.proposer,

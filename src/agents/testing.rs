@@ -201,6 +201,7 @@ impl TestNodes {
     ) -> Arc<AgentServer> {
         let files = Bodies::open(&self._dir.path().join(node.to_string())).unwrap();
         AgentServer::new(ServerParts {
+            vault: Arc::default(),
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
             entropy: Entropy::system(),

@@ -26,6 +26,7 @@ use ampora_raft::records::{
     Transport,
 };
 use ampora_raft::rows::{Row, RowKey};
+use ampora_secrets::Vault;
 use ampora_storage::history::query::Query;
 use ampora_time::{BootTime, DeadlineTime, FleetTime, WallTime};
 use axum::Router;
@@ -71,6 +72,7 @@ struct MemoryState {
 #[derive(Default)]
 pub(crate) struct MemoryBackend {
     state: Mutex<MemoryState>,
+    vault: Arc<Vault>,
 }
 
 impl MemoryState {
@@ -213,6 +215,10 @@ impl Backend for MemoryBackend {
             history: SubsystemHealth::ok(),
             opamp: SubsystemHealth::ok(),
         })
+    }
+
+    fn vault(&self) -> &Arc<Vault> {
+        &self.vault
     }
 
     fn metrics(&self) -> String {

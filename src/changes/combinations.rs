@@ -8,10 +8,10 @@ use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::check_files;
 use ampora_collector::parts::MergeError;
 use ampora_collector::template::Place;
-use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, Group, Release, TemporaryPart};
+use ampora_raft::proposal::Edit;
+use ampora_raft::records::{AgentRecord, Group, Release, TemporaryPart, UsedSecrets};
 use ampora_rest::checks::Severity;
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
@@ -19,7 +19,7 @@ use ampora_view::redact;
 use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::render::Renderer;
-use crate::{ChangeError, ChangeRequest};
+use crate::{ChangeError, ChangeRequest, secrets};
 
 /// The maximum number of combinations that the members of one group have.
 const COMBINATIONS_MAX: usize = 256;
@@ -44,18 +44,35 @@ struct Check<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
     refuses_errors: bool,
     /// The layers that have passed. Groups often share them.
-    passed: BTreeSet<Vec<(ConfigHash, bool)>>,
+    passed: BTreeSet<Vec<(ConfigHash, UsedSecrets, bool)>>,
+    /// The secrets of the current group.
+    secrets: secrets::Values,
 }
 
-/// Checks the groups in which a rollout starts or a temporary part is added. Nothing delays a revert. Returns notes.
+/// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
+/// revert. Returns notes.
 pub(crate) async fn check(
     renderer: &mut Renderer<'_>,
     request: &ChangeRequest,
     comparison: &Comparison<'_>,
 ) -> Result<Vec<String>, ChangeError> {
     let (after, mut notes) = (comparison.after, Vec::new());
-    let mut check = Check { renderer, refuses_errors: request.refuses_errors, passed: BTreeSet::new() };
-    for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
+    let mut check = Check {
+        renderer,
+        refuses_errors: request.refuses_errors,
+        passed: BTreeSet::new(),
+        secrets: Default::default(),
+    };
+    let mut restricted = BTreeSet::new();
+    for edit in &request.change.edits {
+        if let Edit::PutSecret(put) = edit
+            && put.hosts.is_some()
+        {
+            restricted.extend(after.groups_using(&put.name).map(|group| &group.name));
+        }
+    }
+    let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
+    for group in names.into_iter().filter_map(|name| after.group(name)) {
         let Some(release) = after.target_release(group).and_then(|target| after.release(target.id)) else { continue };
         // The stored release may have the names under which another group was assigned the same files.
         let reference = after.target_release(group).unwrap_or(&release.reference).clone();
@@ -63,7 +80,8 @@ pub(crate) async fn check(
         let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_revert);
         // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
-        if starts && release.reference.recipe.is_some() || !temporary.is_empty() {
+        if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
+            check.secrets = secrets::Values::of(after, &release.reference);
             let found = check.group(after, group, &release, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
         }
@@ -126,15 +144,24 @@ impl Check<'_, '_> {
         layers: Vec<Layer>,
         is_complete: bool,
     ) -> Result<Option<String>, ChangeError> {
-        let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides)).collect();
-        if layers.len() == 1 && !is_complete || self.passed.contains(&key) {
+        let key: Vec<_> =
+            layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides)).collect();
+        // A viewer's dry run lacks the variables that may form endpoints.
+        let checks_secrets = layers.iter().any(|layer| !layer.source.secrets.is_empty())
+            && !layers.iter().any(|layer| self.renderer.disguises(layer));
+        if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains(&key) {
             return Ok(None);
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
         let layers = self.renderer.read_layers(layers).await?;
-        let first_error = match heavy(move || first_error(&layers)).await.map_err(ChangeError::unchecked)? {
-            Ok(first_error) => first_error.filter(|_| is_complete),
+        let secrets = checks_secrets.then(|| self.secrets.clone());
+        let examine = move || {
+            let composition = Composition::new(&layers)?;
+            Ok((first_error(&composition), secrets.map(|it| it.check(&composition, is_complete))))
+        };
+        let (first_error, note) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
+            Ok((first_error, secrets)) => (first_error.filter(|_| is_complete), secrets.transpose()?.flatten()),
             Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
                 return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
             }
@@ -145,19 +172,18 @@ impl Check<'_, '_> {
             Some(error) if refuses_errors => {
                 Err(ChangeError::invalid("/parts", format!("collectors would reject {names}: {error}")))
             }
-            error => {
-                Ok(error.map(|it| format!("the check finds errors in {names}, so collectors may reject it: {it}")))
-            }
+            error => Ok(error
+                .map(|it| format!("the check finds errors in {names}, so collectors may reject it: {it}"))
+                .or(note)),
         }
     }
 }
 
-/// Merges layers, and returns the rule and the origin of the first error. Its message could quote a variable.
-fn first_error(layers: &[(Layer, Files)]) -> Result<Option<String>, CompositionError> {
-    let composition = Composition::new(layers)?;
+/// Returns the rule and the origin of the first error. Its message could quote a variable.
+fn first_error(composition: &Composition) -> Option<String> {
     let mut findings = check_files(composition.template().files()).report.findings.into_iter();
     let error = findings.find(|finding| finding.severity == Severity::Error);
-    Ok(error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line }))))
+    error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line })))
 }
 
 impl Members {

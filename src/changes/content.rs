@@ -302,6 +302,11 @@ impl<'a> Reader<'a> {
         let changed =
             values.filter(|(name, new)| from.and_then(|it| it.variables.get(*name)).is_some_and(|old| old != *new));
         let mut text: String = changed.map(|(name, _)| format!("# variable {name} changed\n")).collect();
+        let secrets = to.reference.secrets().filter(|(name, new)| {
+            from.is_some_and(|from| from.reference.uses_secret(name) && from.reference.secret(name) != *new)
+        });
+        let secrets: BTreeSet<_> = secrets.map(|(name, _)| name).collect();
+        text.extend(secrets.into_iter().map(|name| format!("# secret {name} changed\n")));
         let [old, new] = [from, Some(to)].map(|it| it.map(|it| Layer::of_release(it, |_, _| true)).unwrap_or_default());
         text += &self.compare(old.first(), new.first()).await?;
         let mut unpaired: Vec<_> = from.iter().flat_map(|it| it.reference.parts()).zip(old.iter().skip(1)).collect();

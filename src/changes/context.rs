@@ -50,6 +50,8 @@ pub struct ChangeContext<'a> {
     pub hides_secrets: bool,
     /// Whether the caller may have written any stored version, as an invited cluster may.
     pub chooses_versions: bool,
+    /// Whether agents need an enrollment token.
+    pub agents_enroll: bool,
 }
 
 impl ChangeContext<'_> {

@@ -12,6 +12,7 @@ use ampora_raft::outcome::Rejection;
 use ampora_rest::checks::MissingComponent;
 use ampora_rest::groups::GroupVersion;
 use ampora_rest::problem::ProblemDetail;
+use ampora_secrets::MissingKey;
 
 /// The reason why a change is refused. A `pointer` is a JSON pointer into the request.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +68,14 @@ pub enum ChangeError {
     StandingStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
     #[error("the configuration {configuration} is not listed and would be pruned")]
     PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
+    /// The files refer to a secret that has no value, at these locations.
+    #[error("{detail}")]
+    SecretMissing { detail: String, errors: Vec<ProblemDetail> },
+    /// A secret could reach a host that it does not allow, through these locations.
+    #[error("{detail}")]
+    SecretHost { detail: String, errors: Vec<ProblemDetail> },
+    #[error(transparent)]
+    MissingKey(#[from] MissingKey),
     #[error("this change needs `ampora cluster finalize-upgrade`")]
     NeedsUpgrade,
     /// The error concerns the object at `pointer`, and its own pointers are relative to that object.

@@ -45,7 +45,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
     };
     let (priority, variables) = (request.priority, request.variables);
     let telemetry = request.telemetry.map(|switch| switch == Telemetry::On);
-    let addresses = request.addresses.map(normalize_addresses).transpose()?;
+    let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
     Ok(PutGroup {
         name,
         revision,
@@ -63,7 +63,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
 }
 
 /// Checks that each address is `HOST` or `HOST:PORT`. Returns them in lower case, sorted and without duplicates.
-fn normalize_addresses(addresses: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, ChangeError> {
+pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Result<Vec<Arc<str>>, ChangeError> {
     let is_valid = |address: &str| {
         let (host, port) = address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, "1"));
         let is_name =
@@ -75,7 +75,7 @@ fn normalize_addresses(addresses: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, Change
     };
     if let Some(index) = addresses.iter().position(|address| !is_valid(address)) {
         let detail = "an address must be HOST or HOST:PORT, without a scheme or a path";
-        return Err(ChangeError::invalid(format!("/addresses/{index}"), detail));
+        return Err(ChangeError::invalid(format!("{pointer}/{index}"), detail));
     }
     let distinct: BTreeSet<Arc<str>> = addresses.into_iter().map(|it| it.to_ascii_lowercase().into()).collect();
     Ok(distinct.into_iter().collect())

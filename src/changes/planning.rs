@@ -16,7 +16,7 @@ use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden};
+use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden, secrets};
 
 /// A change that has passed all checks.
 pub struct Planned {
@@ -60,10 +60,12 @@ impl ChangeContext<'_> {
         request.change.clone().split(0)?;
 
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
+        secrets::check_invited(&comparison)?;
         let (impact, matches) = measure(&comparison).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
+        effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(combinations::check(&mut renderer, &request, &comparison).await?);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.

@@ -1,7 +1,7 @@
 //! Turns the versions and parts that edits assign into releases.
 //!
 //! Rendering replaces each `${ampora:NAME}` in the files with the value of the group's variable, and finds the labels
-//! that remain to be filled in for each agent.
+//! and secrets that remain to be filled in for each agent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use ampora_time::WallTime;
 use crate::groups::group_version;
 use crate::parts::{DeclaredPart, DeclaredParts};
 use crate::versions::{hash_files, read_files};
-use crate::{ChangeContext, ChangeError, hidden};
+use crate::{ChangeContext, ChangeError, hidden, secrets};
 
 /// The maximum total size of the files that the groups of one change get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -205,6 +205,10 @@ impl<'a> Renderer<'a> {
                 TemporaryPart { until, ..TemporaryPart::clone(known) }
             } else {
                 let (part, RenderedVersion { variables, .. }) = self.render_part(declared, values).await?;
+                if !part.source.secrets.is_empty() {
+                    let detail = "a temporary part cannot use a secret, because no new value would reach it";
+                    return Err(ChangeError::invalid("/until", detail).within(declared.pointer()));
+                }
                 TemporaryPart { part, variables, until }
             }));
         }
@@ -249,7 +253,7 @@ impl<'a> Renderer<'a> {
         } else {
             (visible, hidden::hash(self.fleet, &files))
         };
-        let source = composition::source(found.template, hash, &filled);
+        let source = composition::source(found.template, hash, &filled, secrets::resolve(self.fleet, &found, &filled)?);
         Ok(RenderedVersion { found, source, variables: filled.used_variables().clone(), files })
     }
 
@@ -284,6 +288,11 @@ impl<'a> Renderer<'a> {
         }
         self.read.insert(hash, files.clone());
         Ok(files)
+    }
+
+    /// Returns `true` if [`Self::read_layers`] gives a layer other text than agents get.
+    pub(crate) fn disguises(&self, layer: &Layer) -> bool {
+        self.context.hides_secrets && layer.source.hash != layer.source.template
     }
 
     /// Returns the values with which files may be rendered for the caller.

@@ -2,13 +2,14 @@
 //! result is shared by all agents that have the same parts, and only takes the values of each.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, LabelUse, Part, Release, Source, TemporaryPart, Variables};
+use ampora_raft::records::{AgentRecord, LabelUse, Part, Release, Source, TemporaryPart, UsedSecrets, Variables};
 
 use crate::parts::{self, MergeError, Merged, Origin};
+use crate::secrets::{self, HostError, SecretUse, Untraceable};
 use crate::template::{Place, Problem, Template, ValueError, ValueKind};
 use crate::variables;
 
@@ -54,13 +55,13 @@ impl Layer {
 }
 
 /// Describes the stored files `template`, which with their variables are `filled` and have the hash `hash`.
-pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template) -> Source {
+pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> Source {
     let mut labels = BTreeMap::new();
     for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Label) {
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
-    Source { template, hash, labels: labels.collect() }
+    Source { template, hash, labels: labels.collect(), secrets }
 }
 
 /// The reason why files cannot be made. It never contains a value.
@@ -72,6 +73,18 @@ pub enum CompositionError {
     /// The reference at this place cannot be filled.
     #[error("{0}: {1}")]
     Value(Origin, Problem),
+    /// The setting at this place could take a secret to a host that it does not allow.
+    #[error("{0}: {1}")]
+    Host(Origin, Box<HostError>),
+    /// The secrets cannot be followed beyond this place.
+    #[error("{0}: {1}")]
+    Untraceable(Origin, Untraceable),
+    /// The agent would report the secret at this place as one of its labels.
+    #[error("{0}: the secret {1} would become a label of the agent, which every reader sees")]
+    SecretAsLabel(Origin, String),
+    /// The label at this place, which only the agent reports, would decide where a secret goes.
+    #[error("{0}: the label {1} decides where a secret goes, so it must come from an enrollment token or an operator")]
+    ReportedEndpoint(Origin, String),
 }
 
 /// The merged files of some layers, in which only labels and secrets remain to be filled in.
@@ -79,6 +92,8 @@ pub enum CompositionError {
 pub struct Composition {
     merged: Merged,
     template: Template,
+    /// The components that hold secrets. They are found when they are first needed.
+    secret_uses: OnceLock<Result<Vec<SecretUse>, Untraceable>>,
 }
 
 impl Composition {
@@ -102,7 +117,7 @@ impl Composition {
             None => parts::merge("", &Files::default(), &[])?,
         };
         let template = Template::new(&merged.files).map_err(|error| locate(&merged, error))?;
-        Ok(Self { merged, template })
+        Ok(Self { merged, template, secret_uses: OnceLock::new() })
     }
 
     /// Like [`Self::new`], but a later value replaces an earlier one in every conflict. This is for describing files whose
@@ -123,6 +138,31 @@ impl Composition {
     /// Returns the place where a line of the files was written. Filling in values keeps the numbers of all lines.
     pub fn origin(&self, place: &Place) -> Origin {
         self.merged.origin(place)
+    }
+
+    /// Checks that each secret can reach only the hosts that `hosts_of` gives for its name, and becomes no label. The first
+    /// call parses the files if they have secrets.
+    ///
+    /// # Errors
+    /// Returns the first setting that could take a secret elsewhere.
+    pub fn check_hosts<'a>(&self, hosts_of: impl Fn(&str) -> &'a [Arc<str>]) -> Result<(), CompositionError> {
+        let uses = self.secret_uses().as_ref();
+        let uses = uses.map_err(|error| CompositionError::Untraceable(self.origin(&error.place), error.clone()))?;
+        if let Some((secret, place)) = uses.iter().find_map(|it| Some((&it.secret, it.as_label.as_ref()?))) {
+            return Err(CompositionError::SecretAsLabel(self.origin(place), secret.clone()));
+        }
+        let checked = uses.iter().try_for_each(|it| it.check_hosts(hosts_of(&it.secret)));
+        checked.map_err(|error| CompositionError::Host(self.origin(&error.place), Box::new(error)))
+    }
+
+    /// Returns the labels in the endpoints of components that hold a secret. Call [`Self::check_hosts`] first.
+    pub fn endpoint_labels(&self) -> impl Iterator<Item = (&str, Origin)> {
+        let labels = self.secret_uses().iter().flatten().flat_map(SecretUse::endpoint_labels);
+        labels.map(|(key, place)| (&**key, self.origin(place)))
+    }
+
+    fn secret_uses(&self) -> &Result<Vec<SecretUse>, Untraceable> {
+        self.secret_uses.get_or_init(|| secrets::uses(self.template.files()))
     }
 
     /// Returns the files with the values that `lookup` gives for labels and secrets; see [`Template::fill`].

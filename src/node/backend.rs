@@ -20,16 +20,17 @@ use ampora_base::entropy;
 use ampora_base::tasks::heavy;
 use ampora_base::telemetry::metrics::Metrics;
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_cluster::{JoinError, JoiningNode, Peering, PendingMove};
+use ampora_cluster::{JoinError, JoiningNode, KeySharing, Peering, PendingMove};
 use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_live::flow::{Answer, Board, Question};
 use ampora_proto::wire;
 use ampora_raft::consensus::{Consensus, RowStore};
-use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole};
 use ampora_raft::rows::{Row, RowKey};
+use ampora_secrets::Vault;
 use ampora_storage::history::query::Query;
 use ampora_storage::store::Store;
 use ampora_time::{Clock, WallTime};
@@ -74,6 +75,8 @@ pub(super) struct NodeParts {
     pub(super) lag: LagStatus,
     /// The certificates of the listeners.
     pub(super) certificates: ListenerCertificates,
+    /// The secrets keys.
+    pub(super) keys: KeySharing,
 }
 
 /// The backend of the admin listener.
@@ -371,15 +374,26 @@ impl Backend for NodeBackend {
 
     fn health(&self) -> NodeHealth {
         let certificates = self.parts.certificates.date_problems(self.parts.clock.wall_time());
+        let status = self.consensus().status();
+        let missing_key = self.vault().missing_key(&self.consensus().view().fleet);
+        let listeners = || health::listeners(certificates, self.server.get().map(Arc::as_ref));
         health::of(
-            (&self.consensus().status(), &self.unreachable()),
+            (&status, &self.unreachable()),
             &self.parts.store.disk(),
             self.history.get().and_then(|history| history.last_error()),
             self.parts.lag.reason(),
-            health::listeners(certificates, self.server.get().map(Arc::as_ref)),
+            missing_key.map_or_else(listeners, |key| health::without_key(key, &status)),
             self.started.load(Ordering::Acquire),
             self.draining.load(Ordering::Acquire),
         )
+    }
+
+    fn vault(&self) -> &Arc<Vault> {
+        &self.parts.keys.vault
+    }
+
+    fn spread_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+        self.parts.keys.spread(key).boxed()
     }
 
     fn usage(&self) -> BoxFuture<'_, Option<ClusterUsage>> {

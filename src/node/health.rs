@@ -9,7 +9,7 @@ use ampora_api::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use ampora_base::net::DateProblem;
 use ampora_cluster::explain_no_leader;
 use ampora_raft::consensus::RaftStatus;
-use ampora_raft::ids::NodeId;
+use ampora_raft::ids::{KeyId, NodeId};
 use ampora_storage::disk::DiskState;
 
 /// Computes the node's health from the state of its parts.
@@ -75,6 +75,13 @@ pub(super) fn listeners(
         state: if has_invalid_certificate || is_full { SubsystemState::Degraded } else { SubsystemState::Ok },
         reason: reasons.join("; "),
     }
+}
+
+/// Returns the health of a node that lacks the secrets key. It is not ready, so that agents use the other members. A
+/// node without other members stays in service, because an administrator may have to reach it after a restore.
+pub(super) fn without_key(key: KeyId, status: &RaftStatus) -> SubsystemHealth {
+    let reason = format!("this node lacks the secrets key {key}, so it offers no configuration that uses a secret");
+    if status.voters.len() + status.learners.len() > 1 { failed(&reason) } else { degraded(&reason) }
 }
 
 fn degraded(reason: &str) -> SubsystemHealth {

@@ -11,14 +11,15 @@ use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
     MemberAddress, NodeUsage, PeerHandler, PeerIdentity, ProbeResult,
 };
-use ampora_cluster::{origin, seeds};
+use ampora_cluster::{KeySharing, origin, seeds};
 use ampora_history::reader::HistoryReader;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftRequest, RaftResponse};
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, InstanceUid, KeyId, NodeId};
 use ampora_raft::outcome::{Admission, Rejection};
 use ampora_raft::proposal::RedeemJoinToken;
 use ampora_raft::records::Peer;
+use ampora_secrets::Key;
 use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -42,6 +43,7 @@ pub struct PeerService {
     server: OnceLock<Arc<AgentServer>>,
     history: OnceLock<Arc<HistoryReader>>,
     meter: OnceLock<Arc<UsageMeter>>,
+    keys: OnceLock<KeySharing>,
 }
 
 impl PeerService {
@@ -54,6 +56,7 @@ impl PeerService {
             server: OnceLock::new(),
             history: OnceLock::new(),
             meter: OnceLock::new(),
+            keys: OnceLock::new(),
         })
     }
 
@@ -66,6 +69,11 @@ impl PeerService {
     pub fn set_server(&self, server: Arc<AgentServer>, reader: Arc<HistoryReader>) {
         drop(self.history.set(reader));
         drop(self.server.set(server));
+    }
+
+    /// Starts serving the calls about the secrets key.
+    pub(super) fn set_keys(&self, keys: KeySharing) {
+        drop(self.keys.set(keys));
     }
 
     /// Starts serving the calls about resource usage.
@@ -275,6 +283,20 @@ impl PeerHandler for PeerService {
 
     fn telemetry(&self, from: NodeId, message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
         async move { telemetry::serve(self.server.get()?, from, message).await }.boxed()
+    }
+
+    fn fetch_key(&self, id: KeyId) -> Option<Key> {
+        self.keys.get()?.vault.share(id)
+    }
+
+    fn acquire_key(&self, id: KeyId) -> BoxFuture<'_, bool> {
+        async move {
+            match self.keys.get() {
+                Some(keys) => keys.acquire(id).await,
+                None => false,
+            }
+        }
+        .boxed()
     }
 
     fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {

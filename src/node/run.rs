@@ -22,11 +22,12 @@ use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
 use ampora_base::telemetry::names;
 use ampora_cluster::identity::{IdentityError, NodeIdentity, RunningNode};
-use ampora_cluster::{Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
+use ampora_cluster::{Bootstrap, BootstrapError, KeySharing, MoveError, Peering, PeeringError};
 use ampora_live::Journal;
 use ampora_raft::consensus::{Consensus, ProposeError, StartError};
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Rejection;
+use ampora_secrets::{KeyFile, KeyFileError, Vault};
 use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
 use ampora_time::Clock;
@@ -108,6 +109,9 @@ pub enum RunError {
     /// The configured TLS files cannot be used.
     #[error("cannot serve TLS")]
     Tls(#[from] TlsError),
+    /// The file of the secrets key cannot be used.
+    #[error("cannot read the secrets key")]
+    SecretsKey(#[from] KeyFileError),
     /// A listener could not be opened.
     #[error("cannot listen on {address}: choose another address with `{key}`")]
     Listen {
@@ -153,6 +157,7 @@ pub async fn run(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
+    let vault = Arc::new(Vault::open(KeyFile::of(&config))?);
     check_version(&data_dir)?;
     let log_state = resume::set_aside(&data_dir)?;
     let stored = NodeIdentity::read(&data_dir, config.node.id)?;
@@ -173,6 +178,8 @@ pub async fn run(
     let journal = Arc::<Journal>::default();
     let effects = journal.chain(changes.clone());
     let log = RunningLog::start(settings, runtime, &store, clock.clone(), effects).await?;
+    let keys = KeySharing { vault, consensus: log.consensus.clone(), peers: peering.peers.clone() };
+    peer_service.set_keys(keys.clone());
     let parts = NodeParts {
         consensus: log.consensus.clone(),
         clock: clock.clone(),
@@ -183,6 +190,7 @@ pub async fn run(
         config: config.clone(),
         lag: lag.clone(),
         certificates: certificates.clone(),
+        keys: keys.clone(),
     };
     let backend = NodeBackend::new(parts);
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
@@ -203,12 +211,14 @@ pub async fn run(
         }
     };
 
-    let (server, history) = build_server(&config, &log, clock, changes, (node, epoch))?;
+    // The first reports of agents may hold secrets, which only a node with the key can remove.
+    keys.acquire_missing().await;
+    let (server, history) = build_server(&config, &keys, clock, changes, (node, epoch))?;
     let agents = (&server, &history);
     expose_agents(&config, agents, &peering, &peer_service, &backend);
     let tasks = serve(&config, listeners, admin, &certificates, agents, metrics)?;
     duties::start_backups(&config, &server, &store, &tasks.duties);
-    start_cluster_tasks(&config, &server, &peering, lag, &tasks.background);
+    start_cluster_tasks(&config, &server, &peering, (lag, keys), &tasks.background);
     let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
@@ -278,12 +288,12 @@ async fn register_node(
     Ok(epoch)
 }
 
-/// Starts the tasks that track lag, peers and the quorum, and the leader's membership task.
+/// Starts the tasks that track lag, peers, the quorum and the secrets key, and the leader's membership task.
 fn start_cluster_tasks(
     config: &Config,
     server: &Arc<AgentServer>,
     peering: &Arc<Peering>,
-    lag: LagStatus,
+    (lag, keys): (LagStatus, KeySharing),
     background: &Tasks,
 ) {
     let consensus = &server.consensus;
@@ -295,6 +305,8 @@ fn start_cluster_tasks(
         ampora_cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
     background.spawn(membership_task);
     background.spawn(ampora_cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
+    let changes = Arc::clone(&server.changes);
+    background.spawn(keys.drive(move || changes.check_all(), background.stopping()));
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.
@@ -314,7 +326,7 @@ fn store_options() -> StoreOptions {
 
 fn build_server(
     config: &Config,
-    log: &RunningLog,
+    keys: &KeySharing,
     clock: Arc<dyn Clock>,
     changes: Arc<Changes>,
     (node, epoch): (NodeId, Epoch),
@@ -331,12 +343,13 @@ fn build_server(
         agents_per_token_max: config.agents.max_per_token,
     };
     let server = AgentServer::new(ServerParts {
-        consensus: log.consensus.clone(),
+        consensus: keys.consensus.clone(),
+        vault: Arc::clone(&keys.vault),
         clock,
         entropy: Entropy::system(),
         proposer: Proposer { node, agents_max: config.agents.max },
         liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
-        renewals: Arc::new(log.consensus.clone()),
+        renewals: Arc::new(keys.consensus.clone()),
         settings,
         changes,
         bodies,

@@ -44,6 +44,7 @@ pub mod probes;
 pub mod regions;
 pub mod rollout_plans;
 pub mod rollouts;
+pub mod secrets;
 pub mod session;
 pub mod snapshots;
 pub mod summary;

@@ -194,6 +194,20 @@ codes! {
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
     /// The rollout may already have offered the version to agents. It can be rolled back, but not cancelled.
     RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
+    /// A component holds a secret, and could send it to a host that the secret does not allow, or without verified TLS.
+    SecretHost = "secret_host", UNPROCESSABLE_ENTITY, false, "a secret could reach another host";
+    /// A group uses the secret, or its open rollout may return to it.
+    SecretInUse = "secret_in_use", CONFLICT, false, "the secret is in use";
+    /// The files refer to a secret that does not exist, or whose value was lost with the secrets key.
+    SecretMissing = "secret_missing", UNPROCESSABLE_ENTITY, false, "a secret is missing";
+    /// No secret has this name.
+    SecretNotFound = "secret_not_found", NOT_FOUND, false, "no such secret";
+    /// The earlier release has a value that was revoked. Name its version to get it with the current value.
+    SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the release was revoked";
+    /// The node's key file cannot be used or has no new key, or the key is in `secrets.key_file` and is not exported.
+    SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";
+    /// A node does not have the secrets key.
+    SecretsKeyMissing = "secrets_key_missing", SERVICE_UNAVAILABLE, true, "the secrets key is missing";
     /// The snapshot was not taken on this node, or has expired.
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
     /// The selector of a stage matches no member of the group that accepts remote configuration.

@@ -39,6 +39,9 @@ named_enum! {
         CannotRender = "cannot_render",
         Stranded = "stranded",
         DataLoss = "data_loss",
+        SecretsKeyMissing = "secrets_key_missing",
+        SecretsKeyNotExported = "secrets_key_not_exported",
+        SecretsLost = "secrets_lost",
     }
 }
 

@@ -217,6 +217,7 @@ fn create_server(
     let node = environment.handle.node;
     let files = Bodies::open(&environment.bodies.join(environment.handle.name()))?;
     Ok(AgentServer::new(ServerParts {
+        vault: Arc::default(),
         consensus: consensus.clone(),
         clock: environment.clocks.clone(),
         entropy: entropy(Rng::new(environment.rng.clone().number(), 2)),

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message, Reply};
 use super::tracks;
+use crate::scrub::Scrub;
 use crate::server::AgentServer;
 
 /// The maximum number of samples that wait. A usual one takes 1 kB.
@@ -60,7 +61,10 @@ pub(crate) fn take(
     match kind {
         ExportKind::Metrics => match decode_metrics(body).map_err(|_| MalformedExport)? {
             None => count_exports(ExportOutcome::Unwanted, 1),
-            Some(sample) => {
+            Some(mut sample) => {
+                if let Some(scrub) = Scrub::of(server, uid) {
+                    scrub.sample(&mut sample);
+                }
                 if server.telemetry.intake.queue.try_send((uid, sample)).is_err() {
                     count_exports(ExportOutcome::Overload, 1);
                 }
@@ -76,7 +80,11 @@ fn take_lines(server: &Arc<AgentServer>, uid: InstanceUid, mut lines: Vec<ampora
     if view.fleet.log_stream(uid, server.consensus.fleet_time()).is_none() {
         return count_exports(ExportOutcome::Unwanted, 1);
     }
+    let scrub = Scrub::of(server, uid);
     for line in &mut lines {
+        if let Some(scrub) = &scrub {
+            scrub.text(&mut line.text);
+        }
         line.text = redact::text(&line.text).into_owned();
         line.shorten();
     }

@@ -12,10 +12,11 @@ use ampora_cluster::peer::Reading;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_live::flow::{Answer, Board, Question};
 pub use ampora_raft::consensus::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
-use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole, Transport};
 use ampora_raft::rows::{Row, RowKey};
+use ampora_secrets::Vault;
 use ampora_storage::history::query::Query;
 use ampora_time::{BootTime, FleetTime, WallTime};
 use bytes::Bytes;
@@ -142,6 +143,18 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the health of this node's subsystems.
     fn health(&self) -> NodeHealth;
+
+    /// Returns this node's secrets keys.
+    fn vault(&self) -> &Arc<Vault>;
+
+    /// Asks the other members to get a secrets key that this node has.
+    ///
+    /// # Errors
+    ///
+    /// Returns the members without the key if the cluster must not switch to it.
+    fn spread_key(&self, _key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Measures the resource usage of all members. Returns `None` while this node is starting.
     fn usage(&self) -> BoxFuture<'_, Option<ClusterUsage>> {

@@ -26,6 +26,7 @@ impl Api {
             wall_time: now.wall_time,
             hides_secrets: false,
             chooses_versions: false,
+            agents_enroll: self.settings.agents_enroll,
         }
     }
 
@@ -96,6 +97,9 @@ impl From<ChangeError> for Problem {
             ChangeError::PrunesAssigned { group, .. } => {
                 (Code::ConfigurationInUse, vec![at(format!("/groups/{group}/configuration"), &detail)])
             }
+            ChangeError::SecretMissing { errors, .. } => (Code::SecretMissing, errors),
+            ChangeError::SecretHost { errors, .. } => (Code::SecretHost, errors),
+            ChangeError::MissingKey(_) => (Code::SecretsKeyMissing, Vec::new()),
             ChangeError::NeedsUpgrade => (Code::Unavailable, Vec::new()),
             ChangeError::Internal(_) => (Code::Internal, Vec::new()),
         };

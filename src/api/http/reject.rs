@@ -59,6 +59,9 @@ impl From<Rejection> for Problem {
             }
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
             Rejection::Region(rejection) => region_code(rejection),
+            Rejection::UnknownSecret(_) => Code::SecretNotFound,
+            Rejection::SecretInUse { .. } => Code::SecretInUse,
+            Rejection::SecretRevoked(_) => Code::SecretRevoked,
         };
         Problem::new(code, rejection)
     }

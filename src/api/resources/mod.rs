@@ -19,6 +19,7 @@ pub(crate) mod probes;
 pub(crate) mod regions;
 pub(crate) mod rollouts;
 pub(crate) mod secret_guessing;
+pub(crate) mod secrets;
 pub(crate) mod session;
 pub(crate) mod summary;
 pub(crate) mod tokens;
@@ -30,6 +31,7 @@ pub(crate) const ALL: &[Resource] = &[
     agents::RESOURCE,
     configurations::RESOURCE,
     groups::RESOURCE,
+    secrets::RESOURCE,
     rollouts::RESOURCE,
     dispatches::RESOURCE,
     cluster::RESOURCE,

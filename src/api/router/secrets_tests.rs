@@ -33,6 +33,7 @@ async fn app() -> (TestApp, InstanceUid) {
         let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": text}], "comment": error});
         post.json(&form).send().await.ok(201);
     }
+    app.write(Method::PUT, "/secrets/edge").json(&json!({"value": SECRET})).send().await.ok(201);
     let version = app.get("/configurations/edge/versions/2").await.ok(200);
     let group = json!({
         "selector": format!("env=prod, db.password={SECRET}"),

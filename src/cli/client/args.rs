@@ -8,7 +8,8 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
-    regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
+    regions::RegionsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, times::parse_time,
+    tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
 
@@ -35,6 +36,8 @@ Examples:
     // After `groups put`, `--config` names the configuration to assign.
     #[command(mut_arg("config", |arg| arg.global(false)))]
     Groups(ResourceArgs<GroupsCommand>),
+    /// Store values that agents get and nobody reads back
+    Secrets(ResourceArgs<SecretsCommand>),
     /// Make configurations and groups match the files in a directory
     #[command(after_help = "\
 DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
@@ -93,6 +96,7 @@ impl ClientCommand {
             Self::Flow(args) => &mut args.connection,
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
+            Self::Secrets(resource) => &mut resource.connection,
             Self::Apply(args) => &mut args.connection,
             Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,

@@ -46,6 +46,7 @@ mod plan;
 mod problem;
 mod regions;
 mod rollouts;
+mod secrets;
 mod status;
 mod table;
 #[cfg(test)]
@@ -168,6 +169,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Flow(args) => flow::run(context, args).await,
         ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
         ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
+        ClientCommand::Secrets(resource) => secrets::run(context, resource.command).await,
         ClientCommand::Apply(args) => directory::apply::run(context, args).await,
         ClientCommand::Export(args) => directory::export::run(context, args).await,
         ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, InstanceUid, KeyId, NodeId};
+use ampora_secrets::Key;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{PAGE_MAX, PartialPage, Query};
 use ampora_time::WallTime;
@@ -65,6 +66,10 @@ pub enum PeerCall {
     },
     /// An encoded message about collectors' own telemetry; answered by [`PeerAnswer::Telemetry`].
     Telemetry(Bytes),
+    /// Requests a secrets key; answered by [`PeerAnswer::Key`].
+    FetchKey(KeyId),
+    /// Asks the node to get a secrets key, from its file or from a member; answered by [`PeerAnswer::HasKey`].
+    AcquireKey(KeyId),
 }
 
 /// The response to a [`PeerCall`].
@@ -96,6 +101,10 @@ pub enum PeerAnswer {
     Probed(ProbeResult),
     /// The encoded answer, or `None` if the node is starting or does not understand the message.
     Telemetry(Option<Bytes>),
+    /// The key, or `None` if the node does not have it or does not share its keys.
+    Key(Option<Key>),
+    /// Whether the node has the key now.
+    HasKey(bool),
 }
 
 /// The answer to the question whether an agent is alive.
@@ -254,7 +263,13 @@ impl PeerCall {
                 [&join.peer_address, &join.name, &join.version].into_iter().all(|text| is_text_within_limit(text))
             }
             Self::AnnounceAddress(address) => is_text_within_limit(address),
-            Self::Raft(_) | Self::Body(_) | Self::Usage | Self::Probe { .. } | Self::Telemetry(_) => true,
+            Self::Raft(_)
+            | Self::Body(_)
+            | Self::Usage
+            | Self::Probe { .. }
+            | Self::Telemetry(_)
+            | Self::FetchKey(_)
+            | Self::AcquireKey(_) => true,
         }
     }
 
@@ -267,6 +282,8 @@ impl PeerCall {
             | Self::LastSeen(_)
             | Self::Probe { .. }
             | Self::Telemetry(_)
+            | Self::FetchKey(_)
+            | Self::AcquireKey(_)
             | Self::Body(_)
             | Self::History(_)
             | Self::Usage
@@ -319,6 +336,16 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Answers an encoded message about collectors' own telemetry.
     fn telemetry(&self, _from: NodeId, _message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// Returns a secrets key that this node shares with members.
+    fn fetch_key(&self, _id: KeyId) -> Option<Key> {
+        None
+    }
+
+    /// Tries to get a secrets key, and returns whether this node has it.
+    fn acquire_key(&self, _id: KeyId) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(false))
     }
 
     /// Measures this node's resource usage.

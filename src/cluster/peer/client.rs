@@ -265,6 +265,8 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Join(_)
         | PeerCall::Usage
         | PeerCall::Probe { .. }
+        | PeerCall::FetchKey(_)
+        | PeerCall::AcquireKey(_)
         | PeerCall::AnnounceAddress(_)
             if bytes > SMALL_FRAME_BYTES =>
         {
@@ -276,6 +278,8 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Join(_)
         | PeerCall::Usage
         | PeerCall::Probe { .. }
+        | PeerCall::FetchKey(_)
+        | PeerCall::AcquireKey(_)
         | PeerCall::AnnounceAddress(_) => Lane::Calls,
     }
 }
@@ -411,6 +415,8 @@ fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::LastSeen(_)
         | PeerAnswer::Probed(_)
         | PeerAnswer::Telemetry(_)
+        | PeerAnswer::Key(_)
+        | PeerAnswer::HasKey(_)
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
         | PeerAnswer::Usage(_)

@@ -24,6 +24,8 @@ pub struct SecretUse {
     pub place: Place,
     /// The path of the component, such as `exporters::otlp/vendor` or `service::telemetry`.
     pub component: String,
+    /// The line on which the secret becomes a label of the agent. Labels must stay as agents report them, so no secret may.
+    pub as_label: Option<Place>,
     connections: Arc<Connections>,
 }
 
@@ -139,7 +141,8 @@ fn follow(
     }
     let mut connections = BTreeMap::new();
     for (index, component) in components.iter().enumerate() {
-        let secrets = secrets(component.settings);
+        let secrets = secrets(component.settings, |_| true);
+        let labels = self::secrets(component.settings, |path| becomes_label(component, path));
         let (mut pending, mut holders) = (Vec::from_iter((!secrets.is_empty()).then_some(index)), BTreeSet::new());
         while let Some(index) = pending.pop() {
             if !holders.insert(index) {
@@ -156,6 +159,7 @@ fn follow(
                 secret: (*secret).to_owned(),
                 place: place(*at),
                 component: format!("{}::{}", holder.section, holder.id).trim_end_matches(':').to_owned(),
+                as_label: labels.get(secret).copied().map(place),
                 connections: Arc::clone(connections),
             }));
         }
@@ -163,15 +167,23 @@ fn follow(
     Ok(())
 }
 
-/// Returns the secrets in a component's settings, each with its first position.
-fn secrets(settings: &YamlNode) -> BTreeMap<&str, SourceRange> {
+/// Returns the secrets in the settings whose paths are wanted, each with its first position.
+fn secrets(settings: &YamlNode, is_wanted: impl Fn(&[&str]) -> bool) -> BTreeMap<&str, SourceRange> {
     let mut found = BTreeMap::new();
-    walk(settings, &mut Vec::new(), &mut |_, node| {
-        for secret in references::scan(node.text().unwrap_or_default()).filter(|it| it.kind == ValueKind::Secret) {
+    walk(settings, &mut Vec::new(), &mut |path, node| {
+        let references = references::scan(node.text().unwrap_or_default());
+        for secret in references.filter(|it| it.kind == ValueKind::Secret && is_wanted(path)) {
             found.entry(secret.name).or_insert(node.location);
         }
     });
     found
+}
+
+/// Returns whether a collector reports the setting at `path` in its description.
+fn becomes_label(component: &Component<'_>, path: &[&str]) -> bool {
+    let keys = [component.section, &component.id].into_iter().chain(path.iter().copied());
+    let keys: Vec<_> = keys.flat_map(|key| key.split("::")).collect();
+    matches!(keys[..], ["service", "telemetry", "resource", ..] | ["extensions", _, "agent_description", ..])
 }
 
 /// Returns the IDs of the extensions with which a component may authenticate; `None` stands for one that is not

@@ -49,6 +49,19 @@ fn every_endpoint_and_proxy_must_be_an_allowed_host_with_verified_tls() {
 }
 
 #[test]
+fn a_secret_becomes_a_label_only_in_the_description_of_the_agent() {
+    for (text, is_label) in [
+        ("service: {telemetry: {resource: {attributes: [{name: a, value: '@'}]}}}", true),
+        ("service::telemetry::resource::a: '@'", true),
+        ("extensions: {opamp/2: {agent_description: {non_identifying_attributes: {a: '@'}}}}", true),
+        ("service: {telemetry: {logs: {headers: {a: '@'}}}}", false),
+        ("processors: {resource: {attributes: [{value: '@'}]}}", false),
+    ] {
+        assert_eq!(uses_in(text)[0].as_label.is_some(), is_label, "{text}");
+    }
+}
+
+#[test]
 fn a_component_holds_the_secrets_of_its_authenticators() {
     let text = "\
 extensions:

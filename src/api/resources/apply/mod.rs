@@ -59,6 +59,8 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::StageEmpty,
                 Code::TooManyAffected,
                 Code::PartsConflict,
+                Code::SecretHost,
+                Code::SecretMissing,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
                 Code::VersionQuarantined,

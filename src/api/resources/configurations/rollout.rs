@@ -34,6 +34,8 @@ pub(super) fn route() -> Route {
             Code::StageEmpty,
             Code::TooManyAffected,
             Code::ValidationFailed,
+            Code::SecretHost,
+            Code::SecretMissing,
             Code::VariablesMissing,
             Code::VersionQuarantined,
         ])

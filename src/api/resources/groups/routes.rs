@@ -48,6 +48,8 @@ fn routes() -> Vec<Route> {
                 Code::ConfigurationNotFound,
                 Code::InvalidSelector,
                 Code::ReservedKey,
+                Code::SecretHost,
+                Code::SecretMissing,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),
@@ -73,6 +75,8 @@ fn routes() -> Vec<Route> {
                 Code::StageEmpty,
                 Code::VersionQuarantined,
                 Code::ValidationFailed,
+                Code::SecretHost,
+                Code::SecretMissing,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),
@@ -91,7 +95,7 @@ fn rollback_routes() -> Vec<Route> {
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
-            .errors(&[Code::NothingQuarantined]),
+            .errors(&[Code::NothingQuarantined, Code::SecretHost]),
         describe_change(Route::change(REVERT_GROUP, change::revert))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
@@ -102,6 +106,8 @@ fn rollback_routes() -> Vec<Route> {
             .errors(&[
                 Code::ConfigurationNotFound,
                 Code::NothingToRevert,
+                Code::SecretRevoked,
+                Code::SecretMissing,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),

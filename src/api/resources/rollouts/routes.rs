@@ -85,6 +85,8 @@ fn start_route() -> Route {
             Code::StageEmpty,
             Code::TooManyAffected,
             Code::PartsConflict,
+            Code::SecretHost,
+            Code::SecretMissing,
             Code::VariablesMissing,
             Code::VersionNotFound,
             Code::VersionQuarantined,

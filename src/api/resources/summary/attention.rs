@@ -25,7 +25,7 @@ pub(super) fn concerns(
     status: &RaftStatus,
     down_nodes: &[NodeId],
     backup_overdue: Option<Duration>,
-    data_losses: Vec<Concern>,
+    others: Vec<Concern>,
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
@@ -55,7 +55,7 @@ pub(super) fn concerns(
         .into_iter()
         .chain(node_concerns)
         .chain(backup)
-        .chain(data_losses)
+        .chain(others)
         .chain(group_concerns)
         .chain(index.problems().map(of_agents));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();
@@ -68,7 +68,7 @@ pub(super) fn compared_fields(concern: &Concern) -> impl PartialEq {
     (&concern.text, &concern.message, concern.agents, &concern.groups)
 }
 
-fn warning(code: ConcernCode, text: String, since: WallTime) -> Concern {
+pub(super) fn warning(code: ConcernCode, text: String, since: WallTime) -> Concern {
     Concern {
         code,
         severity: ConcernSeverity::Warning,

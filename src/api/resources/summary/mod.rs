@@ -2,6 +2,7 @@
 //! the agents.
 
 mod attention;
+mod secrets;
 
 use std::sync::Arc;
 
@@ -40,7 +41,8 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
     let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
     let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue);
-    let data_losses = flow::data_losses(&api.backend.flow().figures);
+    let mut others = secrets::concerns(fleet, api.backend.vault());
+    others.extend(flow::data_losses(&api.backend.flow().figures));
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
     let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
     FleetSummary {
@@ -64,7 +66,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             live: nodes.len() - down_nodes.len(),
             leader: leader.map(|node| Arc::clone(&node.name)),
         },
-        attention: attention::concerns(index, status, &down_nodes, backup_overdue, data_losses, api.backend.now()),
+        attention: attention::concerns(index, status, &down_nodes, backup_overdue, others, api.backend.now()),
         trend: Vec::new(),
         applied_index: index.applied_index,
         incomplete: None,

@@ -6,6 +6,7 @@ mod history;
 mod listeners;
 mod node;
 mod opamp;
+mod secrets;
 
 use std::sync::LazyLock;
 
@@ -16,6 +17,7 @@ pub use self::{
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
     node::{LogFormat, LogSection, NodeSection},
     opamp::{Auth, OpampSection},
+    secrets::SecretsSection,
 };
 use super::key::{ConfigKey, section};
 
@@ -50,6 +52,8 @@ section! {
         live: LiveSection => LiveSection::keys();
         /// Keys under `backup`.
         backup: BackupSection => BackupSection::keys();
+        /// Keys under `secrets`.
+        secrets: SecretsSection => SecretsSection::keys();
         /// Keys under `log`.
         log: LogSection => LogSection::keys();
     }

@@ -4,16 +4,18 @@
 use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
+use std::sync::Arc;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
 use ampora_base::process::restrict_umask;
+use ampora_secrets::KeyFile;
 use ampora_time::Clock;
 use serde::Serialize;
 
 use super::{Backup, BackupFileArgs};
 use crate::args::SourceArgs;
-use crate::client::cells::cell;
+use crate::client::cells::{cell, joined};
 use crate::client::error::ClientError;
 use crate::client::input;
 use crate::client::output::{Output, Renderers};
@@ -27,10 +29,15 @@ struct Restored {
     backup: Backup,
     previous_lineage: String,
     data_dir: String,
+    /// The secrets that the node cannot read, because its key file lacks the key of the backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unreadable_secrets: Vec<Arc<str>>,
+    #[serde(skip)]
+    key_file: String,
 }
 
 const RESTORED: Renderers<Restored> = Renderers {
-    text: |Restored { backup, previous_lineage, data_dir }, _| {
+    text: |Restored { backup, previous_lineage, data_dir, unreadable_secrets, key_file }, _| {
         let dir = cell(data_dir);
         let details = card(&[
             ("restored", backup.row_counts()),
@@ -40,6 +47,14 @@ const RESTORED: Renderers<Restored> = Renderers {
             ("node", cell(backup.node_id)),
             ("into", dir.clone()),
         ]);
+        let secrets = (!unreadable_secrets.is_empty()).then(|| {
+            format!(
+                "8. Backups do not contain the secrets key. Write the exported key to {}.\n   \
+                 If it is lost, run `ampora secrets key rotate --discard-values`, and set these secrets again: {}\n",
+                cell(key_file),
+                joined(unreadable_secrets, ", "),
+            )
+        });
         format!(
             "{details}\n\
              Next:\n\
@@ -52,7 +67,8 @@ const RESTORED: Renderers<Restored> = Renderers {
              5. Tokens that were revoked after the backup work again: ampora tokens list\n\
              6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
              7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
-                rollout in their group: ampora rollouts start GROUP --config NAME@V\n"
+                rollout in their group: ampora rollouts start GROUP --config NAME@V\n{}",
+            secrets.unwrap_or_default(),
         )
     },
     names: |restored| vec![cell(&restored.backup.lineage)],
@@ -71,10 +87,14 @@ pub(super) fn run(
     let restored = ampora_cluster::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
     let original = Backup::new(path, &restored.header, &restored.summary);
+    let key_file = KeyFile::of(&config);
+    let has_key = key_file.read().is_ok_and(|keys| keys.iter().any(|key| Some(key.id()) == restored.secrets_key));
     let description = Restored {
         backup: Backup { lineage: format!("{:032x}", restored.lineage), node_id: restored.node.0, ..original },
         previous_lineage: original.lineage,
         data_dir: config.node.data_dir.display().to_string(),
+        unreadable_secrets: if has_key { Vec::new() } else { restored.secrets },
+        key_file: key_file.path.display().to_string(),
     };
     output.show(&description.into(), RESTORED, SystemClock.wall_time())
 }

@@ -13,7 +13,7 @@ fn position() -> Position {
     Position { at: WallTime::from_ms(300), stream: StreamId(7), seq: 1 }
 }
 
-fn sample_calls() -> [PeerCall; 11] {
+fn sample_calls() -> [PeerCall; 13] {
     let raft = serde_json::from_value(json!("ReadIndex")).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
     let join = JoinRequest {
@@ -50,6 +50,8 @@ fn sample_calls() -> [PeerCall; 11] {
         PeerCall::Usage,
         PeerCall::Probe { uid: InstanceUid::from_u128(5), within_ms: 300 },
         PeerCall::Telemetry(Bytes::from_static(b"t")),
+        PeerCall::FetchKey(KeyId([7; 16])),
+        PeerCall::AcquireKey(KeyId([7; 16])),
     ]
 }
 
@@ -57,7 +59,7 @@ fn usage() -> NodeUsage {
     NodeUsage { wall_time: WallTime::from_ms(7), readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
-fn sample_answers() -> [PeerAnswer; 21] {
+fn sample_answers() -> [PeerAnswer; 23] {
     let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
     let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
@@ -97,6 +99,8 @@ fn sample_answers() -> [PeerAnswer; 21] {
         PeerAnswer::Probed(ProbeResult::Undecided),
         PeerAnswer::Probed(ProbeResult::Silent),
         PeerAnswer::Telemetry(Some(Bytes::from_static(b"t"))),
+        PeerAnswer::Key(Key::from_text(&format!("{}=", "A".repeat(43)))),
+        PeerAnswer::HasKey(true),
     ]
 }
 
@@ -116,7 +120,7 @@ fn the_encoding_of_calls_and_responses_is_stable() {
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
-const CALLS: [&str; 11] = [
+const CALLS: [&str; 13] = [
     "0007",
     "0103312e3202010300",
     "0200c000020100010168017604626f6479",
@@ -128,8 +132,10 @@ const CALLS: [&str; 11] = [
     "08",
     "091000000000000000000000000000000005fb2c01",
     "0a0174",
+    "0b07070707070707070707070707070707",
+    "0c07070707070707070707070707070707",
 ];
-const ANSWERS: [&str; 21] = [
+const ANSWERS: [&str; 23] = [
     "00070005",
     "0103312e3202000101",
     "020004030101020202020202020202020202020202020202020202020202020202020202020203613a31",
@@ -151,4 +157,6 @@ const ANSWERS: [&str; 21] = [
     "0b01",
     "0b02",
     "0c010174",
+    "0d010000000000000000000000000000000000000000000000000000000000000000",
+    "0e01",
 ];

@@ -1,0 +1,170 @@
+//! `/secrets`: stores values that no response contains.
+
+mod key;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_base::timestamp::rfc3339;
+use ampora_changes::names::validate_name;
+use ampora_changes::secrets::SecretRequest;
+use ampora_changes::{ChangeContext, ChangeError, ChangeRequest, Planned};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::Edit;
+use ampora_raft::records::{Group, ReleaseRef, Secret};
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::paging::PageQuery;
+use ampora_rest::secrets::{
+    self as rest, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, SHOW_SECRET, SecretList, SecretUser,
+};
+use ampora_secrets::Vault;
+use axum::Json;
+use axum::extract::State;
+use http::StatusCode;
+use serde_json::json;
+
+use crate::Api;
+use crate::http::backend::View;
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::paging::{PageRequest, take};
+use crate::http::problem::{Code, Problem};
+use crate::http::resource::{PathParameter, Resource};
+use crate::http::route::{OPERATOR, Route, VIEWER};
+use crate::http::run_change::{Plannable, Ran, run_change};
+
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "secrets",
+    text: "Values that agents get and no response contains.",
+    routes: &[routes, key::routes],
+    parameters: &[PathParameter::NAME],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_SECRETS, VIEWER, list).returns(200, "A page of results"),
+        Route::new(SHOW_SECRET, VIEWER, show).returns(200, "The secret").errors(&[Code::SecretNotFound]),
+        Route::change(PUT_SECRET, put)
+            .description(
+                "A new value starts a rollout in every group that uses the secret. The same value changes nothing. A \
+                 viewer's dry run takes every value for a new one.",
+            )
+            .example(json!({"value": "an example key", "hosts": ["otlp.example.com"]}))
+            .returns(200, "The updated secret, or a preview with `dry_run`")
+            .returns(201, "The new secret")
+            .errors(&[
+                Code::InvalidParameter,
+                Code::RolloutOpen,
+                Code::SecretHost,
+                Code::SecretsKeyMissing,
+                Code::StageEmpty,
+                Code::TooManyAffected,
+                Code::ValidationFailed,
+                Code::VersionQuarantined,
+            ]),
+        Route::write(DELETE_SECRET, OPERATOR, delete)
+            .description("No value of the secret is offered again.")
+            .returns(204, "The resource was deleted")
+            .errors(&[Code::SecretInUse, Code::SecretNotFound]),
+    ]
+}
+
+async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<SecretList>, Problem> {
+    let page = PageRequest::new(LIST_SECRETS.signature.path, query.limit.as_deref(), &[])?;
+    let after = page.after_id(query.r#continue.as_deref())?;
+    let view = api.backend.view();
+    let (items, next) = take(view.fleet.secrets(after.as_deref()), &page, |secret| secret.name.as_bytes());
+    let items = items.into_iter().map(|secret| to_body(&view.fleet, secret)).collect();
+    Ok(Json(SecretList { applied_index: view.applied_index, r#continue: next, items }))
+}
+
+async fn show(State(api): State<Api>, PathParams(name): PathParams<String>) -> Result<Json<rest::Secret>, Problem> {
+    find(&api.backend.view().fleet, &name).map(Json)
+}
+
+/// A request for a secret, with the keys that encrypt it.
+struct Put<'a>(SecretRequest, &'a Vault);
+
+impl Plannable for Put<'_> {
+    /// Whether the secret is new.
+    type Report = bool;
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, bool), Problem> {
+        let planned = self.0.plan(context, view, self.1).await?;
+        let is_new = planned.after.fleet.secrets(None).count() > view.fleet.secrets(None).count();
+        Ok((planned, is_new))
+    }
+}
+
+async fn put(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    mut write: WriteRequest,
+) -> Result<(StatusCode, Json<rest::Secret>), Problem> {
+    let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
+    let body = write.json().map_err(|problem| match problem.code() {
+        // The parser's message may quote the value.
+        Code::ValidationFailed => Problem::new(
+            Code::ValidationFailed,
+            "the body can have the text value, the list hosts and the flag revoke_old",
+        ),
+        _ => problem,
+    })?;
+    let request = Put(SecretRequest::new(Arc::clone(&name), body, query)?, api.backend.vault());
+    if !is_dry_run {
+        let view = key::create_if_absent(&api, &write).await?;
+        // The digest of the request enters the log and backups, where it would confirm a guess of the value.
+        if let Some(idempotency) = &mut write.origin.idempotency {
+            let keyed = request.1.contents(&view.fleet).digest(view.fleet.keyring(), &idempotency.digest);
+            idempotency.digest = keyed.map_err(ChangeError::from)?;
+        }
+    }
+    Ok(match run_change(&api, &write, &request, is_dry_run).await? {
+        Ran::Tried(planned, _) => {
+            let secret = find(&planned.after.fleet, &name)?;
+            (StatusCode::OK, Json(rest::Secret { dry_run: Some(true), effect: Some(planned.effect), ..secret }))
+        }
+        Ran::Made(made) => {
+            let status = if made.report == Some(true) { StatusCode::CREATED } else { StatusCode::OK };
+            (status, Json(rest::Secret { effect: Some(made.effect), ..find(&api.backend.view().fleet, &name)? }))
+        }
+    })
+}
+
+async fn delete(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    run_change(&api, &write, &ChangeRequest::from(Edit::DeleteSecret { name: name.into() }), false).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn find(fleet: &Fleet, name: &str) -> Result<rest::Secret, Problem> {
+    Ok(to_body(fleet, fleet.secret(name).ok_or_else(|| Rejection::UnknownSecret(name.into()))?))
+}
+
+fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
+    let current = fleet.secret_value(secret.value);
+    let user = |group: &Arc<Group>| {
+        let releases = fleet.target_release(group).into_iter().chain(&group.settled);
+        let values = releases.flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
+        let versions = values.filter(|value| value.secret == secret.name).map(|value| value.version);
+        SecretUser { group: Arc::clone(&group.name), versions: Vec::from_iter(BTreeSet::from_iter(versions)) }
+    };
+    rest::Secret {
+        name: Arc::clone(&secret.name),
+        version: current.map_or(0, |value| value.version),
+        hosts: current.map(|value| value.hosts.clone()).unwrap_or_default(),
+        lost: fleet.is_lost(secret),
+        created_at: rfc3339(secret.created_at),
+        changed_at: rfc3339(secret.changed_at),
+        changed_by: Arc::clone(&secret.changed_by),
+        used_by: fleet.groups_using(&secret.name).map(user).collect(),
+        dry_run: None,
+        effect: None,
+    }
+}

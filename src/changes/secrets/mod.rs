@@ -1,0 +1,7 @@
+//! Plans the changes of secrets, and checks the releases that use them.
+
+mod put;
+mod uses;
+
+pub use self::put::SecretRequest;
+pub(crate) use self::uses::{Values, check_invited, resolve, warnings};

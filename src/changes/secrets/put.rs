@@ -1,0 +1,96 @@
+//! Turns a request for a secret into one change: the encrypted value, and a new release for each group that uses it.
+
+use std::sync::Arc;
+
+use ampora_raft::consensus::View;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::fleet::limits::SECRET_BYTES_MAX;
+use ampora_raft::proposal::{Edit, PutSecret};
+use ampora_rest::changes::ChangeQuery;
+use ampora_rest::secrets as rest;
+use ampora_secrets::Vault;
+use ampora_view::redact::REPLACEMENT;
+
+use crate::groups::normalize_addresses;
+use crate::{ChangeContext, ChangeError, ChangeRequest, Planned};
+
+/// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
+const VALUE_BYTES_MIN: usize = 8;
+
+/// A valid request to create or change a secret.
+#[derive(Debug)]
+pub struct SecretRequest {
+    name: Arc<str>,
+    body: rest::PutSecret,
+    query: ChangeQuery,
+}
+
+impl SecretRequest {
+    /// Validates a request.
+    ///
+    /// # Errors
+    /// Fails if the value or a host is not valid. The error does not quote the value.
+    pub fn new(name: Arc<str>, mut body: rest::PutSecret, query: ChangeQuery) -> Result<Self, ChangeError> {
+        body.hosts = body.hosts.map(|hosts| normalize_addresses(hosts, "/hosts")).transpose()?;
+        let detail = match body.value.as_deref() {
+            Some(value) if !(VALUE_BYTES_MIN..=SECRET_BYTES_MAX).contains(&value.len()) => {
+                format!("a value must have {VALUE_BYTES_MIN} to {SECRET_BYTES_MAX} bytes")
+            }
+            Some(value) if value.starts_with(['\t', '\n']) => "a value cannot start with a tab or a line break".into(),
+            Some(REPLACEMENT) => format!("the value is the redaction marker {REPLACEMENT}"),
+            Some(_) | None => return Ok(Self { name, body, query }),
+        };
+        Err(ChangeError::invalid("/value", detail))
+    }
+
+    /// Plans the request like [`ChangeContext::plan`].
+    ///
+    /// # Errors
+    /// Fails if the node lacks the secrets key, if a needed value is omitted, or if a group cannot use the secret as it
+    /// would be.
+    pub async fn plan(&self, context: &ChangeContext<'_>, view: &View, vault: &Vault) -> Result<Planned, ChangeError> {
+        if view.fleet.keyring().key.is_some() {
+            return context.plan(view, self.to_change(context, &view.fleet, vault)?).await;
+        }
+        // Only a dry run gets here. It must not create the cluster's key, so it takes one of its own.
+        let vault = Vault::default();
+        let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
+        let (view, _) = context.apply_to_copy(view, &keyring.into())?;
+        context.plan(&view, self.to_change(context, &view.fleet, &vault)?).await
+    }
+
+    fn to_change(
+        &self,
+        context: &ChangeContext<'_>,
+        fleet: &Fleet,
+        vault: &Vault,
+    ) -> Result<ChangeRequest, ChangeError> {
+        let (name, rest::PutSecret { value, hosts, revoke_old }) = (&self.name, &self.body);
+        let (stored, contents) =
+            (fleet.secret(name).and_then(|it| fleet.secret_value(it.value)), vault.contents(fleet));
+        if value.is_none()
+            && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| allows_more(&stored.hosts, new)))
+        {
+            return Err(ChangeError::invalid("/value", "a new secret needs a value, and so does a further host"));
+        }
+        // A viewer's dry run must not confirm a guess.
+        let current = stored.filter(|_| !context.hides_secrets).and_then(|stored| contents.value(stored.id));
+        let new = value.as_deref().filter(|value| current.is_none_or(|current| **current != **value));
+        let value = new.map(|value| contents.seal(fleet.keyring(), name, value)).transpose()?;
+        let users = fleet.groups_using(name).filter(|_| value.is_some() || *revoke_old);
+        let renewals =
+            users.map(|group| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(name) });
+        let renewals: Vec<_> = renewals.collect();
+        let put = PutSecret { name: Arc::clone(name), value, hosts: hosts.clone(), revokes_old: *revoke_old };
+        ChangeRequest::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
+    }
+}
+
+/// Returns `true` if the hosts `new` allow an address that the stored ones do not.
+fn allows_more(stored: &[Arc<str>], new: &[Arc<str>]) -> bool {
+    let is_covered = |address: &Arc<str>| {
+        let mut rests = stored.iter().filter_map(|allowed| address.strip_prefix(&**allowed));
+        rests.any(|rest| rest.is_empty() || rest.starts_with(':'))
+    };
+    !stored.is_empty() && (new.is_empty() || !new.iter().all(is_covered))
+}

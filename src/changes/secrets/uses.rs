@@ -1,0 +1,127 @@
+//! Checks the uses of secrets in files and releases. No check reads a value.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_collector::composition::{Composition, CompositionError};
+use ampora_collector::secrets::HostProblem;
+use ampora_collector::template::{Place, Template, ValueKind};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{Group, ReleaseRef, SecretValue, UsedSecrets};
+use ampora_raft::selector::Selector;
+use ampora_rest::problem::ProblemDetail;
+
+use crate::effect::Comparison;
+use crate::groups::group_version;
+use crate::{ChangeContext, ChangeError};
+
+/// The maximum number of warnings about one change.
+const WARNINGS_MAX: usize = 20;
+
+/// Returns the current values of the secrets to which a version refers.
+///
+/// # Errors
+/// Fails if a secret without a default does not exist, or if its value is lost.
+pub(crate) fn resolve(fleet: &Fleet, version: &ReleaseRef, filled: &Template) -> Result<UsedSecrets, ChangeError> {
+    let mut used = UsedSecrets::new();
+    for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
+        let (name, secret) = (&reference.name, fleet.secret(&reference.name));
+        let problem = match secret {
+            None if !reference.has_default => "does not exist",
+            Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
+            Some(_) | None => {
+                used.insert(name.as_str().into(), secret.map(|secret| secret.value));
+                continue;
+            }
+        };
+        let Place { line, .. } = reference.place;
+        let detail =
+            format!("{} in {} uses the secret {name}, which {problem}", reference.place, group_version(version));
+        return Err(ChangeError::SecretMissing { errors: vec![at_line(line, &detail)], detail });
+    }
+    Ok(used)
+}
+
+fn at_line(line: usize, detail: &str) -> ProblemDetail {
+    ProblemDetail { line: Some(line as u64), detail: detail.to_owned(), ..ProblemDetail::default() }
+}
+
+/// The values that a release uses, without their text.
+#[derive(Clone, Default)]
+pub(crate) struct Values(Vec<Arc<SecretValue>>);
+
+impl Values {
+    pub(crate) fn of(fleet: &Fleet, release: &ReleaseRef) -> Self {
+        let ids: BTreeSet<_> = release.secret_values().collect();
+        Self(ids.into_iter().filter_map(|id| fleet.secret_value(id).cloned()).collect())
+    }
+
+    /// Checks that the values can stand where files have them. Unless the files are complete, they may lack an endpoint.
+    /// Returns a note about the labels in the endpoints that get a secret.
+    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Option<String>, ChangeError> {
+        let value = |name: &str| self.0.iter().find(|value| *value.secret == *name);
+        match files.check_hosts(|name| value(name).map_or(&[], |value| &value.hosts)) {
+            Err(CompositionError::Host(_, error)) if !is_complete && error.problem == HostProblem::NoEndpoint => {}
+            Err(CompositionError::Host(origin, error)) => {
+                let detail = format!("{origin}: {error}");
+                return Err(ChangeError::SecretHost { errors: vec![at_line(origin.line, &detail)], detail });
+            }
+            other => other.map_err(|error| ChangeError::invalid("", error))?,
+        }
+        let stand_in =
+            |value: &Arc<SecretValue>| if value.has_brace { "{" } else { "x" }.repeat(value.sealed.bytes.len());
+        let filled = files.fill(|kind, name| match kind {
+            ValueKind::Secret => value(name).map(stand_in),
+            ValueKind::Label | ValueKind::Variable => Some(String::new()),
+        });
+        filled.map_err(|error| ChangeError::invalid("", error))?;
+        Ok(files.endpoint_labels().next().map(|(key, origin)| {
+            format!(
+                "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"
+            )
+        }))
+    }
+}
+
+/// Refuses a rollout of another cluster that gives a group a further secret. That cluster controls the group's agents, and
+/// could read the value.
+pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
+    for rollout in comparison.started.iter().filter(|rollout| rollout.cluster.is_some()) {
+        let own = comparison.before.group(&rollout.group).into_iter();
+        let own: Vec<_> = own.flat_map(|group| group.assigned.iter().chain(&group.settled)).collect();
+        if let Some((name, _)) = rollout.to.secrets().find(|(name, _)| !own.iter().any(|it| it.uses_secret(name))) {
+            let detail = format!("only a local operator can give the secret {name} to the group {}", rollout.group);
+            return Err(ChangeError::SecretMissing { detail, errors: Vec::new() });
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
+pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
+    let Comparison { before, after, .. } = *comparison;
+    let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
+        let has_new_members = before.group(&group.name).is_none_or(|old| old.selector != group.selector);
+        has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
+    });
+    groups.filter_map(|group| warning(context, after, group)).take(WARNINGS_MAX).collect()
+}
+
+fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
+    let (release, name) = (fleet.target_release(group)?, &group.name);
+    let (first, _) = release.secrets().find(|(_, value)| value.is_some())?;
+    if !context.agents_enroll {
+        return Some(format!("opamp.auth is open, so any program that connects can get the secret {first} of {name}"));
+    }
+    let is_unverified = |selector: &Selector| {
+        let mut tokens = fleet.enrollment_tokens(None).peekable();
+        let has_none = tokens.peek().is_none();
+        has_none && selector.depends_on_reports(&[]) || tokens.any(|token| selector.depends_on_reports(&token.labels))
+    };
+    let parts = release.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
+    let of_part = || parts.flat_map(|part| &part.source.secrets).find_map(|(name, value)| value.map(|_| name));
+    let secret = if is_unverified(&group.selector) { first } else { of_part()? };
+    Some(format!(
+        "{name} selects by labels that agents report, so any enrolled agent can get the secret {secret}: use server.KEY"
+    ))
+}
