@@ -14,6 +14,7 @@ mod housekeeping;
 mod node_discovery;
 mod parts;
 mod resources;
+mod secrets;
 mod simulate;
 
 use std::io::Write;

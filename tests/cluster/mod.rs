@@ -17,6 +17,7 @@ mod removal;
 mod reported_bodies;
 mod restored;
 mod runtime_join;
+mod secrets;
 mod seeds;
 mod upgrade;
 mod versions;

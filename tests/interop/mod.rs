@@ -32,6 +32,7 @@ mod parts;
 mod recoveries;
 mod restarts;
 mod schemathesis;
+mod secrets;
 mod secure;
 mod testbed;
 mod yaml;

@@ -1,0 +1,27 @@
+//! Tests `ampora secrets`, and that a directory holds only the references to secrets.
+
+use std::fs;
+
+use super::{assert_contains, run_line};
+use crate::AMPORA;
+
+const CONFIG: &str = "exporters: {otlp: {endpoint: 'a.example:443', headers: {api-key: '${ampora:secret.key}'}}}\n";
+
+#[test]
+fn a_directory_has_the_reference_and_applies_without_a_change_after_a_new_value() {
+    let node = AMPORA.start(&[]);
+    let [file, directory] = ["value.txt", "fleet"].map(|name| node.home().join(name));
+    let put = |value: &str, flags: &str| {
+        fs::write(&file, value).unwrap();
+        run_line(&node, &format!("secrets put key -f {} {flags}", file.display()))
+    };
+    put("first value\n", "--host a.example").ok();
+    node.assign_to("prod", "*", CONFIG);
+    run_line(&node, &format!("export {}", directory.display())).ok();
+    assert_eq!(fs::read_to_string(directory.join("configurations/prod.yaml")).unwrap(), CONFIG);
+
+    assert_contains(&put("second value", "--host b.example").failed(1), &["line 1", "not one of the secret's hosts"]);
+    assert_contains(&put("second value", "--revoke-old").ok(), &["a.example", "prod"]);
+    assert_contains(&run_line(&node, &format!("apply -f {}", directory.display())).ok(), &["nothing to change"]);
+    assert_contains(&run_line(&node, "secrets delete key").failed(1), &["group prod uses secret key"]);
+}
