@@ -18,9 +18,12 @@ pub use crate::fleet::agents::node_batch::SessionOp;
 pub use crate::fleet::agents::note_read::RawBody;
 pub use crate::fleet::agents::note_silence::SilenceNote;
 pub use crate::fleet::backups::note_snapshot::SnapshotStep;
-pub use crate::fleet::changes::{Arrival, Assign, Edit, PutGroup, Rendered, RolloutCommand, SetLabels, Start};
+pub use crate::fleet::changes::{
+    Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+};
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
+pub use crate::fleet::groups::move_overlays::EndedPart;
 pub use crate::fleet::regions::change_region::RegionStep;
 pub use crate::fleet::rollouts::move_rollouts::{RolloutMove, Step};
 use crate::fleet::{Context, Fleet};
@@ -213,6 +216,9 @@ proposals! {
     ChangeRegion(Box<ChangeRegion>) in regions::change_region,
     NoteBackup(NoteBackup) in backups::note_backup,
     StreamLogs(StreamLogs) in agents::stream_logs,
+    MoveOverlays(MoveOverlays) in groups::move_overlays,
+    PutKeyring(PutKeyring) in secrets::put_keyring,
+    NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
 }
 
 impl Proposal {

@@ -1,14 +1,18 @@
 //! The reasons why a change is refused.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use ampora_collector::files::UnreadableFile;
+use ampora_collector::parts::MergeError;
+use ampora_collector::template::Place;
 use ampora_proto::config::BODY_BYTES_MAX;
 use ampora_raft::outcome::Rejection;
 use ampora_rest::checks::MissingComponent;
 use ampora_rest::groups::GroupVersion;
 use ampora_rest::problem::ProblemDetail;
+use ampora_secrets::MissingKey;
 
 /// The reason why a change is refused. A `pointer` is a JSON pointer into the request.
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +45,12 @@ pub enum ChangeError {
     /// The content of the files is not acceptable at these locations.
     #[error("{detail}")]
     Content { detail: String, errors: Vec<ProblemDetail> },
-    #[error("group {group} lacks variables that {version} uses: {}", names.join(", "))]
-    VariablesMissing { group: Arc<str>, version: GroupVersion, names: Vec<String> },
+    /// Each name comes with the place of its first use.
+    #[error("group {group} lacks variables that {version} uses: {}", names.keys().cloned().collect::<Vec<_>>().join(", "))]
+    VariablesMissing { group: Arc<str>, version: GroupVersion, names: BTreeMap<String, Place> },
+    /// Some members of the group have parts that give different values to one setting.
+    #[error("in group {group}, {conflict}, and the later part does not override")]
+    PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
     #[error("{version} uses components that connected agents of {group} lack")]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
     #[error(
@@ -60,6 +68,14 @@ pub enum ChangeError {
     StandingStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
     #[error("the configuration {configuration} is not listed and would be pruned")]
     PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
+    /// The files refer to a secret that has no value, at these locations.
+    #[error("{detail}")]
+    SecretMissing { detail: String, errors: Vec<ProblemDetail> },
+    /// A secret could reach a host that it does not allow, through these locations.
+    #[error("{detail}")]
+    SecretHost { detail: String, errors: Vec<ProblemDetail> },
+    #[error(transparent)]
+    MissingKey(#[from] MissingKey),
     #[error("this change needs `ampora cluster finalize-upgrade`")]
     NeedsUpgrade,
     /// The error concerns the object at `pointer`, and its own pointers are relative to that object.

@@ -1,16 +1,20 @@
-//! Parses, checks, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
+//! Parses, checks, merges, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
 
 mod address;
 pub mod adopt;
 pub mod bridge;
 pub mod check;
 pub mod components;
+pub mod composition;
 pub mod destinations;
 pub mod files;
 pub mod own_metrics;
+pub mod parts;
 pub mod reception;
+mod references;
 pub mod secrets;
 pub mod synopsis;
+pub mod template;
 mod tree;
 pub mod variables;
 pub mod yaml;

@@ -36,8 +36,12 @@ named_enum! {
         NoCapability = "no_capability",
         Diverged = "diverged",
         Held = "held",
+        CannotRender = "cannot_render",
         Stranded = "stranded",
         DataLoss = "data_loss",
+        SecretsKeyMissing = "secrets_key_missing",
+        SecretsKeyNotExported = "secrets_key_not_exported",
+        SecretsLost = "secrets_lost",
     }
 }
 

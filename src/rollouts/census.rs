@@ -73,7 +73,7 @@ pub(crate) struct Returns {
 /// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
 pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
     let trial = agent.trial().filter(|trial| trial.release == rollout.to.id);
-    agent.stays_on(&rollout.to) && trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial))
+    trial.is_none_or(|trial| !rollout.has_made(trial) && !fleet.is_given_up(trial)) && agent.stays_on(&rollout.to)
 }
 
 impl<'a> Censuses<'a> {
@@ -225,9 +225,7 @@ impl Returns {
             // Another group gives the agent the same release.
             Some(way_back) if is_same(&way_back) => {}
             Some(way_back) if !is_reachable || agent.runs(&way_back) => {}
-            Some(way_back) if agent.config.failed_hash == Some(way_back.hash) && way_back.hash != rollout.to.hash => {
-                self.failed += 1
-            }
+            Some(way_back) if agent.has_refused(&way_back) && !agent.has_refused(&rollout.to) => self.failed += 1,
             Some(_) => self.pending += 1,
         }
     }

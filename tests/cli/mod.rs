@@ -12,7 +12,9 @@ mod flow;
 mod hashes;
 mod housekeeping;
 mod node_discovery;
+mod parts;
 mod resources;
+mod secrets;
 mod simulate;
 
 use std::io::Write;

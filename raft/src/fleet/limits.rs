@@ -108,6 +108,22 @@ pub const VARIABLES_MAX: usize = 64;
 /// The maximum total size of the names and values of a group's variables.
 pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
 
+/// The maximum number of parts of a group, including temporary ones.
+pub const PARTS_MAX: usize = 32;
+
+/// The maximum size of the recipe of a release: the names and selectors of its parts, and the keys of its labels.
+pub const RECIPE_BYTES_MAX: usize = 16 * 1024;
+
+/// The maximum size of a temporary part, with its selector and its variables. Each agent that gets it stores a copy.
+pub const TEMPORARY_PART_BYTES_MAX: usize = 1024;
+
+/// The maximum number of different temporary parts in a group. The same part may be listed with several selectors.
+pub const OVERLAY_PARTS_MAX: usize = 4;
+
+/// The number of offers that could not be rendered which an agent remembers. It exceeds the number of releases between
+/// which an agent can fall back: that of a rollout, the settled one, and its way back.
+pub const UNRENDERABLE_MAX: usize = 4;
+
 /// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 
@@ -302,3 +318,15 @@ pub const LOG_STREAMS_MAX: usize = 64;
 
 /// The longest time for which one request opens a log stream.
 pub const LOG_STREAM_SECONDS_MAX: u32 = 3600;
+
+/// The maximum number of secrets.
+pub const SECRETS_MAX: usize = 1_000;
+
+/// The maximum number of current and earlier values of all secrets. Every node keeps them in memory.
+pub const SECRET_VALUES_MAX: usize = 4_000;
+
+/// The maximum size of the value of a secret. A private key with its certificates fits.
+pub const SECRET_BYTES_MAX: usize = 16 * 1024;
+
+/// The maximum number of data keys. Each rotation of the secrets key adds one, which stays while values need it.
+pub const DATA_KEYS_MAX: usize = 256;

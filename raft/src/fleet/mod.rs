@@ -34,6 +34,7 @@ mod read;
 pub(crate) mod regions;
 pub(crate) mod retention;
 pub(crate) mod rollouts;
+pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
 pub(crate) mod tables;
@@ -103,6 +104,8 @@ struct Derived {
     staged: Index<(u64, ConfigHash)>,
     /// The number of agents that have each release, or have it as their way back. Unused releases are omitted.
     release_users: Lookup<ReleaseId, u32>,
+    /// Agents whose overlay has parts.
+    with_overlay: Index<InstanceUid>,
     /// API tokens by deadline.
     token_expiry: Index<(DeadlineTime, Arc<str>)>,
     /// Enrollment tokens by the hash of their secret.

@@ -28,10 +28,12 @@ mod log_progress;
 mod member_note;
 mod node;
 mod peer;
+mod recipe;
 mod region;
 mod release;
 mod rollout;
 mod rollout_plan;
+mod secret;
 mod silence;
 mod synopsis;
 mod telemetry;
@@ -65,6 +67,7 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
+pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables};
 pub use rollout::{
@@ -72,6 +75,7 @@ pub use rollout::{
     StageProgress, StageState,
 };
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
+pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
 pub use telemetry::{LogStream, TelemetryOffer};

@@ -10,8 +10,8 @@ use ampora_collector::own_metrics::Obstacle;
 use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
 use ampora_live::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{InstanceUid, ReleaseId};
-use ampora_raft::records::{AgentRecord, Session};
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::{AgentRecord, Offer, Session};
 use ampora_rest::flow::SilenceCause;
 use ampora_time::WallTime;
 use parking_lot::Mutex;
@@ -62,11 +62,11 @@ struct Watched {
     process: Option<Process>,
 }
 
-/// A collector's process, with the release that the agent had at the first export of the process.
+/// A collector's process, with the offer that the agent had at the first export of the process.
 #[derive(Debug)]
 struct Process {
     start: WallTime,
-    release: Option<ReleaseId>,
+    offer: Option<Offer>,
     outlets: Arc<Outlets>,
 }
 
@@ -105,7 +105,7 @@ impl Watched {
 
     /// Tells the track whether the process of the latest export runs a proven release.
     fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
-        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.release)));
+        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -191,8 +191,8 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let release = record.course.release;
-        let process = Process { start: sample.start, release, outlets: outlets::load(server, &fleet, release).await };
+        let outlets = outlets::load(server, &fleet, record).await;
+        let process = Process { start: sample.start, offer: fleet.given_offer(record), outlets };
         let counts = server.telemetry.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
@@ -234,7 +234,7 @@ pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) ->
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let outlets = || server.telemetry.outlets.get_or_request(record.course.release?);
+            let outlets = || server.telemetry.outlets.get_or_request(fleet, record);
             digest.standings.push((*uid, watched.standing(now, outlets)));
             watched.add_to(&mut digest.figures, *uid, now);
             true
@@ -261,7 +261,7 @@ pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -
 /// Returns the figures of one agent.
 pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Option<AgentFigures> {
     let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
-    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?.course.release).await;
+    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?).await;
     server.telemetry.tracks.read(uid, |watched| AgentFigures {
         standing: watched.standing(now, || Some(outlets)),
         report: watched.track.report(now),

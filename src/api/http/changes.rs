@@ -26,6 +26,7 @@ impl Api {
             wall_time: now.wall_time,
             hides_secrets: false,
             chooses_versions: false,
+            agents_enroll: self.settings.agents_enroll,
         }
     }
 
@@ -76,10 +77,12 @@ impl From<ChangeError> for Problem {
             }
             ChangeError::Content { errors, .. } => (Code::ValidationFailed, errors),
             ChangeError::VariablesMissing { version, names, .. } => {
-                let describe =
-                    |name| at("/variables", format!("{version} uses the variable {name}, which is not defined"));
+                let describe = |(name, place)| {
+                    at("/variables", format!("{version} uses the variable {name} on {place}, and it is not defined"))
+                };
                 (Code::VariablesMissing, names.iter().map(describe).collect())
             }
+            ChangeError::PartsConflict { .. } => (Code::PartsConflict, vec![at("/parts", &detail)]),
             ChangeError::ComponentsMissing { missing, .. } => {
                 (Code::ComponentsMissing, missing.iter().map(describe_missing).collect())
             }
@@ -94,6 +97,9 @@ impl From<ChangeError> for Problem {
             ChangeError::PrunesAssigned { group, .. } => {
                 (Code::ConfigurationInUse, vec![at(format!("/groups/{group}/configuration"), &detail)])
             }
+            ChangeError::SecretMissing { errors, .. } => (Code::SecretMissing, errors),
+            ChangeError::SecretHost { errors, .. } => (Code::SecretHost, errors),
+            ChangeError::MissingKey(_) => (Code::SecretsKeyMissing, Vec::new()),
             ChangeError::NeedsUpgrade => (Code::Unavailable, Vec::new()),
             ChangeError::Internal(_) => (Code::Internal, Vec::new()),
         };

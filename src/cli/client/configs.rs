@@ -1,11 +1,13 @@
 //! `ampora configs`: manages configurations and their immutable versions.
 
 mod diff;
+mod rollout;
 pub(super) mod upload;
 
 use std::path::PathBuf;
 
-use ampora_rest::checks::Finding;
+use ampora_collector::files::holds_for_part;
+use ampora_rest::checks::{Finding, Severity};
 use ampora_rest::configurations::{
     CREATE_VERSION, Configuration, ConfigurationList, CreatedVersion, DELETE_CONFIGURATION, FileWithBody,
     LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
@@ -52,6 +54,14 @@ Examples:
   ampora configs diff edge 2 3
   ampora configs diff edge 2 newest | less")]
     Diff(diff::DiffArgs),
+    /// Move every group that uses a configuration, also as a part, to its newest version
+    #[command(after_help = "\
+The groups change together, and each follows its own plan.
+
+Examples:
+  ampora configs rollout export-logs --dry-run
+  ampora configs rollout export-logs")]
+    Rollout(rollout::RolloutArgs),
     /// Delete a configuration that no group uses, with all its versions
     Delete {
         /// Configuration
@@ -150,6 +160,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
             context.show_list(&reply, VERSIONS)
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
+        ConfigsCommand::Rollout(args) => rollout::run(context, args).await,
         ConfigsCommand::Delete { name } => {
             client.call(DELETE_CONFIGURATION.at([&name])).await?;
             show_deleted(context, name)
@@ -245,7 +256,13 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
         None => format!("{version} created, hash {hash}"),
     };
     let findings: String = created.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
-    format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}")
+    let errors: Vec<_> = created.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
+    if errors.is_empty() || errors.into_iter().any(holds_for_part) {
+        return format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}");
+    }
+    format!(
+        "{message}\n{findings}it is not complete by itself, but it can be a part: ampora groups put GROUP --part {version}\n"
+    )
 }
 
 /// Formats a finding as a warning with its location.

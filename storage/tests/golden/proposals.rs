@@ -141,6 +141,7 @@ fn ops() -> Vec<SessionOp> {
             config: Some(ConfigReport { hash: vec![8; 32], status, error: "no".into() }),
             sent_hash: Some(hash(1)),
             sent_telemetry: Some(Some(crate::rows::telemetry_offer())),
+            unrenderable: Some(Unrenderable { hash: hash(4), reason: "conflict".into() }.into()),
             effective: Some(BodyHash([2; 32])),
             pipelines: Some(synopsis().pipelines),
             components_hash: Some(vec![3; 8]),
@@ -223,6 +224,7 @@ fn proposals() -> Vec<Proposal> {
     samples.push(super::silence::proposal());
     samples.push(ampora_raft::proposal::StreamLogs { agent: uid(1), seconds: 300 }.into());
     samples.extend(super::regions::proposals());
+    samples.extend(super::secrets::proposals());
     samples.extend(access::tokens());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();

@@ -94,6 +94,7 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
         variables: rollouts::variables(),
         assigned: release(3),
+        temporary: vec![rollouts::temporary_part()],
         settled: release(2),
         previous: release(1),
         withdrawn: Some(ReleaseId([4; 16])),
@@ -243,7 +244,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
-    [rows, super::regions::rows()].concat()
+    [rows, super::regions::rows(), super::secrets::rows()].concat()
 }
 
 #[test]
@@ -319,6 +320,9 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Release(ReleaseId([9; 16])),
         RowKey::StagedEdits(265, 266),
         RowKey::LogStream(uid(1)),
+        RowKey::Secret("token".into()),
+        RowKey::SecretValue(super::secrets::VALUE),
+        RowKey::Keyring,
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -11,9 +11,11 @@ use super::desired::Basis;
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
-use crate::fleet::limits::{GROUPS_MAX, WAYS_BACK_MAX};
+use crate::fleet::limits::{GROUPS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX, WAYS_BACK_MAX};
 use crate::ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
-use crate::records::{Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, ReleaseRef, Trial};
+use crate::records::{
+    Admission, AgentRecord, AgentUpdate, BadHealth, ConfigStatus, Failure, Gate, Offer, ReleaseRef, Trial, Unrenderable,
+};
 use crate::rows::RowKey;
 
 /// Part of a supervisor's error when its collector did not become healthy in time.
@@ -72,31 +74,54 @@ impl Fleet {
         {
             trial.bad_health.expects_restart = true;
         }
+        if let Some(unrenderable) = &update.unrenderable {
+            self.note_unrenderable(agent, unrenderable);
+        }
+        if agent.course.overlay.is_some() && (update.config.is_some() || update.sent_hash.is_some()) {
+            self.follow_overlay(agent);
+        }
         if let Some(trial) = self.judge(now, update, agent, was_unhealthy) {
             Arc::make_mut(&mut agent.course).trial = Some(trial);
+        }
+    }
+
+    /// Records that the node could not render the release that the agent should run. The agent then does not get it.
+    fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
+        let is_current = self.desired(agent).version.is_some_and(|release| agent.hash_of(&release) == new.hash);
+        let reason: Arc<str> = new.reason[..new.reason.floor_char_boundary(TEXT_BYTES_MAX)].into();
+        if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
+            let known = &mut Arc::make_mut(&mut agent.course).unrenderable;
+            let newest_first = [Unrenderable { hash: new.hash, reason }].into_iter().chain(known.iter().cloned());
+            *known = newest_first.take(UNRENDERABLE_MAX).collect();
         }
     }
 
     /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
     /// backup knows its release as that of the group or of the group's unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
-        let group = || self.group_of(agent).filter(|_| !before.is_described());
-        if !agent.course.is_unverified && group().is_none_or(|group| group.admission != Admission::Restored) {
+        let entered = || self.group_of(agent).filter(|_| !before.is_described());
+        if !agent.course.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored) {
             return;
         }
         let expected = [before.config.reported(), before.config.sent_hash];
         let unexpected = agent.config.reported().filter(|hash| !expected.contains(&Some(*hash)));
-        let settled = self.group_of(agent).and_then(|group| group.settled.as_ref());
-        let settled = settled.filter(|settled| Some(settled.hash) == unexpected).map(|settled| settled.id);
+        let group = self.group_of(agent);
+        let settled = group.and_then(|group| group.settled.as_ref());
+        // The agent may have lost its temporary parts since the backup.
+        let mut known = settled.into_iter().chain(group.and_then(|group| group.assigned.as_ref()));
+        if unexpected.is_some_and(|hash| known.all(|release| agent.hash_of(release) != hash)) {
+            Arc::make_mut(&mut agent.course).overlay = None;
+        }
+        let settled = settled.filter(|settled| Some(agent.hash_of(settled)) == unexpected).map(|settled| settled.id);
         let course = Arc::make_mut(&mut agent.course);
         course.is_unverified = false;
         if unexpected.is_some() {
             (course.release, course.trial) = (settled, None);
             course.is_native &= settled.is_some();
         }
-        let latest = self.group_of(agent).and_then(|group| self.rollout(group.rollout?));
-        let reached_by =
-            latest.filter(|it| settled.is_none() && it.settled_at.is_none() && Some(it.to.hash) == unexpected);
+        let latest = group.and_then(|group| self.rollout(group.rollout?));
+        let reached_by = latest
+            .filter(|it| settled.is_none() && it.settled_at.is_none() && Some(agent.hash_of(&it.to)) == unexpected);
         if let Some(rollout) = reached_by {
             let way_back = self.way_back_of(before).or(rollout.from.as_ref().map(|from| from.id));
             Arc::make_mut(&mut agent.course).release = way_back;
@@ -114,7 +139,7 @@ impl Fleet {
         was_sent: bool,
     ) -> Option<(ReleaseId, Basis)> {
         let current = agent.course.release.and_then(|id| self.releases.get(&id));
-        if !was_sent && current.is_some_and(|current| current.reference.hash == hash) {
+        if !was_sent && current.is_some_and(|current| agent.hash_of(&current.reference) == hash) {
             return None;
         }
         // The offer was made before the agent answered it.
@@ -122,7 +147,7 @@ impl Fleet {
         let desired = self.desired(&unanswered);
         // An answer names only the files.
         let is_meant = |release: &ReleaseRef| {
-            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { release.hash == hash }
+            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { agent.hash_of(release) == hash }
         };
         if let Some(release) = desired.version.filter(is_meant) {
             return Some((release.id, desired.basis));
@@ -157,7 +182,11 @@ impl Fleet {
             Basis::Settled => !has_it && !is_return,
             Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
         };
-        let way_back = self.way_back_of(agent).filter(|way_back| *way_back != release);
+        // The agent was not offered the releases that changed nothing for it, but it has run them.
+        let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
+        let skipped = from.filter(|from| agent.course.release.is_some_and(|id| id != from.id) && agent.runs(from));
+        let way_back = skipped.filter(|from| from.id != release).map(|from| from.id);
+        let way_back = way_back.or_else(|| self.way_back_of(agent)).filter(|way_back| *way_back != release);
         let way_back = way_back.or(trial.and_then(|trial| trial.way_back).filter(|_| has_it));
         let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
         let course = Arc::make_mut(&mut agent.course);
@@ -202,9 +231,20 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if the release is the agent's way back now, or was when its last trial began.
-    pub fn is_proven_on(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> bool {
-        self.way_back_of(agent) == release || agent.trial().is_some_and(|trial| trial.way_back == release)
+    /// Returns the offer of the release that the agent was given last.
+    pub fn given_offer(&self, agent: &AgentRecord) -> Option<Offer> {
+        self.offer_to(agent, agent.course.release)
+    }
+
+    /// Returns `true` if the offer is that of the agent's way back, now or when its last trial began. Offers are compared
+    /// instead of releases, because the way back can be a release that changed nothing for the agent.
+    pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
+        let mut ways_back = [self.way_back_of(agent)].into_iter().chain(agent.trial().map(|trial| trial.way_back));
+        ways_back.any(|way_back| self.offer_to(agent, way_back) == offer)
+    }
+
+    fn offer_to(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> Option<Offer> {
+        Some(agent.offer_of(&self.releases.get(&release?)?.reference))
     }
 
     /// Returns the trial as the update leaves it, or `None` if it does not change.
@@ -215,7 +255,7 @@ impl Fleet {
             return None;
         }
         let release = &self.releases.get(&stored.release)?.reference;
-        let (hash, mut trial) = (release.hash, stored.clone());
+        let (hash, mut trial) = (agent.hash_of(release), stored.clone());
         let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
         trial.confirmed_at = trial.confirmed_at.or(is_confirmed.then_some(now));
         if is_confirmed && !is_unhealthy {
@@ -229,9 +269,9 @@ impl Fleet {
         if has_failed && config.reported() == Some(hash) && config.error.contains(APPLY_TIMEOUT) {
             trial.timed_out_at = trial.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {
-            fail(&mut trial, agent, Gate::Failed, now);
+            fail(&mut trial, agent, hash, Gate::Failed, now);
         } else if is_watched && trial.bad_health.episodes >= EPISODES_MAX {
-            fail(&mut trial, agent, Gate::Unhealthy, now);
+            fail(&mut trial, agent, hash, Gate::Unhealthy, now);
         }
         (trial != *stored).then_some(trial)
     }
@@ -273,6 +313,8 @@ impl Fleet {
         let may_change_desired = agent.description != before.description
             || has_failed(&agent) != has_failed(before)
             || agent.course.is_unverified != before.course.is_unverified
+            || agent.course.overlay != before.course.overlay
+            || agent.course.unrenderable != before.course.unrenderable
             || agent.course.release != before.course.release;
         cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
         self.put_agent(cx, agent);
@@ -289,7 +331,9 @@ impl Fleet {
         };
         let due = trial.fails_at(self.rollout_rules().unhealthy_limit_ms()).filter(|(at, _)| *at <= cx.fleet_time);
         if let Some((_, gate)) = due {
-            fail(trial, &before, gate, cx.fleet_time);
+            let release = self.releases.get(&trial.release);
+            let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
+            fail(trial, &before, hash, gate, cx.fleet_time);
             self.put_followed_agent(cx, &before, agent);
         }
     }
@@ -297,6 +341,12 @@ impl Fleet {
     /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
     /// That changes the row of the agent.
     pub(in crate::fleet) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        // The files may have been refused for the hosts of a secret, which can change without a new release.
+        if let Some(before) = self.agents.get(&uid).filter(|agent| !agent.course.unrenderable.is_empty()).cloned() {
+            let mut agent = (*before).clone();
+            Arc::make_mut(&mut agent.course).unrenderable = Box::default();
+            self.put_followed_agent(cx, &before, agent);
+        }
         if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned() {
             let mut agent = (*before).clone();
             let way_back = self.way_back_of(&agent);
@@ -338,10 +388,10 @@ fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy
 }
 
 /// Records a failure with the most specific error that the agent has reported, unless the trial has one already.
-fn fail(trial: &mut Trial, agent: &AgentRecord, gate: Gate, now: FleetTime) {
+fn fail(trial: &mut Trial, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
     let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
     let health = agent.health.iter().filter(|health| !health.healthy);
     let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
     let message = texts.find(|text| !text.is_empty()).cloned().unwrap_or_else(|| gate.as_str().into());
-    trial.failure.get_or_insert_with(|| Box::new(Failure { gate, at: now, message }));
+    trial.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
 }

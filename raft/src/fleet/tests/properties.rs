@@ -89,7 +89,8 @@ const UNCOUNTED_KINDS: [&str; 6] =
 /// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
 const AUDITED_SYSTEM_KINDS: &[&str] = &[
     "RedeemJoinToken",
-    // Events of the fleet: a rollout moved on, or a node failed or returned.
+    // Events of the fleet: a rollout moved on, a temporary part ended, or a node failed or returned.
+    "MoveOverlays",
     "MoveRollouts",
     "Tick",
     "RegisterNode",
