@@ -21,6 +21,9 @@ use crate::rows::RowKey;
 /// Part of a supervisor's error when its collector did not become healthy in time.
 const APPLY_TIMEOUT: &str = "apply timeout exceeded";
 
+/// The error of an agent that takes a failure back while it is unhealthy. Its collector may still be starting.
+pub(super) const STILL_UNHEALTHY: &str = "the agent is still unhealthy";
+
 /// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
 /// release, and a reboot.
 const EPISODES_MAX: u8 = 3;
@@ -266,7 +269,8 @@ impl Fleet {
         }
         count_health(&mut trial.bad_health, now, (was_unhealthy, is_unhealthy), is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
-        if has_failed && config.reported() == Some(hash) && config.error.contains(APPLY_TIMEOUT) {
+        let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
+        if has_failed && config.reported() == Some(hash) && may_recover {
             trial.timed_out_at = trial.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {
             fail(&mut trial, agent, hash, Gate::Failed, now);

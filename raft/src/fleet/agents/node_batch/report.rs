@@ -8,6 +8,7 @@ use ampora_time::WallTime;
 
 use super::Owner;
 use crate::fleet::Fleet;
+use crate::fleet::agents::trials::STILL_UNHEALTHY;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_URL_BYTES_MAX};
 use crate::fleet::sizes::record_bytes;
@@ -119,7 +120,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
             if config.failed_hash == Some(hash) {
                 return;
             }
-            "the agent is still unhealthy".into()
+            STILL_UNHEALTHY.into()
         }
         // The agent returned to its previous configuration without reporting a result for the newest offer.
         ConfigStatus::Applied

@@ -179,6 +179,24 @@ fn a_timeout_of_the_supervisor_counts_only_if_the_agent_stays_unhealthy() {
     }
 }
 
+/// An offer of telemetry repairs a collector whose files had failed. Its supervisor confirms them before it is healthy.
+#[test]
+fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
+    for (recovers, expected) in [(true, None), (false, Some(Gate::Failed))] {
+        let mut log = Log::offering();
+        log.report_health(1, false);
+        log.fail_offer(1, 2);
+        log.step(STOP);
+        log.change(lift()).unwrap();
+        log.step(OPEN);
+        log.record_offer(1, 2);
+        log.report_status(1, 2, ConfigStatus::Applied);
+        assert_eq!(failure_after(&mut log, 29_999), None);
+        log.report_health(1, recovers);
+        assert_eq!(failure_after(&mut log, 1), expected);
+    }
+}
+
 /// A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
 #[test]
 fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
