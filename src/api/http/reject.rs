@@ -50,7 +50,7 @@ impl From<Rejection> for Problem {
             Rejection::RolloutSettled(_) => Code::RolloutSettled,
             Rejection::RolloutStarted(_) => Code::RolloutStarted,
             Rejection::RolloutPaused(_) => Code::RolloutPaused,
-            Rejection::GateExceeded(_) => Code::GateExceeded,
+            Rejection::GateExceeded(_) | Rejection::BlindsDataGate(_) => Code::GateExceeded,
             Rejection::NoChange(_) => Code::NoChange,
             Rejection::VersionQuarantined(_) => Code::VersionQuarantined,
             Rejection::RolloutOpen { .. } => Code::RolloutOpen,

@@ -243,7 +243,7 @@ fn switching_telemetry_off_does_not_release_the_files_that_the_gate_has_stopped(
     let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
     until_stopped(&mut world);
     let off = Edit::PutGroup(PutGroup { telemetry: Some(false), ..put("prod").0 });
-    assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::GateExceeded(world.rollout("prod").id)));
+    assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::BlindsDataGate(world.rollout("prod").id)));
     world.steer("prod", RolloutCommand::RollBack).unwrap();
     world.edit(off);
 }

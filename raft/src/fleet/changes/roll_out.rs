@@ -219,7 +219,7 @@ impl Fleet {
         if let Some(open) = &it.open {
             self.check_may_end(cx, it, open)?;
             if blinds_data_gate(it, open, &rollout) {
-                return Err(Rejection::GateExceeded(open.id));
+                return Err(Rejection::BlindsDataGate(open.id));
             }
             if open.is_under_way() && open.to.id == rollout.to.id {
                 take_over_from(it, open, &mut rollout);

@@ -232,7 +232,7 @@ pub(super) fn rows() -> Vec<Row> {
     rows
 }
 
-pub(super) fn rejections() -> [Outcome; 14] {
+pub(super) fn rejections() -> [Outcome; 15] {
     let rejections = [
         Rejection::NothingQuarantined("edge".into()),
         Rejection::NothingToRevert("edge".into()),
@@ -248,6 +248,7 @@ pub(super) fn rejections() -> [Outcome; 14] {
         Rejection::RolloutStarted(ROLLOUT),
         Rejection::RolloutPaused(ROLLOUT),
         Rejection::GateExceeded(ROLLOUT),
+        Rejection::BlindsDataGate(ROLLOUT),
     ];
     rejections.map(Outcome::Rejected)
 }
