@@ -26,7 +26,7 @@ endpoints! {
     /// Preview members and affected agents
     PREVIEW_GROUP = GET "/api/v1/groups/{name}/preview" query(PreviewQuery) -> GroupPreview;
     /// Lift a group's quarantine
-    LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) -> Group;
+    LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) body(Lift) -> Group;
     /// Revert a group to its previous version
     REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(RevertQuery) -> Group;
 }
@@ -50,6 +50,15 @@ pub struct GroupListQuery {
     pub text: Option<String>,
     pub limit: Option<String>,
     pub r#continue: Option<String>,
+}
+
+/// The optional body of `POST /groups/{name}/quarantine/lift`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Lift {
+    /// The data that the release is meant to drop, so that the data gate does not stop it again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_drop: Option<ExpectedDrop>,
 }
 
 /// The query of `POST /groups/{name}/revert`.

@@ -24,6 +24,8 @@ pub(crate) struct Route {
     pub(crate) access: Access,
     /// Whether a viewer may call the route with `dry_run=true`, whatever `access` says.
     pub(crate) has_open_dry_run: bool,
+    /// Whether a request must have the body that the endpoint describes.
+    pub(crate) needs_body: bool,
     pub(crate) handler: MethodRouter<Api>,
     /// Without a value, other clusters may not call the route, and it rejects the parameter `region`.
     pub(crate) across_regions: Option<AcrossRegions>,
@@ -95,6 +97,7 @@ impl Route {
             endpoint,
             access,
             has_open_dry_run: false,
+            needs_body: true,
             handler: on(method, handler),
             across_regions: None,
             text: "",
@@ -151,6 +154,11 @@ impl Route {
     pub(crate) fn header(mut self, name: &'static str) -> Route {
         self.headers.push(name);
         self
+    }
+
+    /// States that a request may leave the body out.
+    pub(crate) fn optional_body(self) -> Route {
+        Route { needs_body: false, ..self }
     }
 
     /// Gives an example of the endpoint's JSON body.

@@ -417,10 +417,13 @@ fn dry_run_text(group: &Group) -> String {
     )
 }
 
-/// Formats the lines that end the report of a change: the reason why the group is empty, and the warnings.
+/// Formats the lines that end the report of a change: the reasons why it reaches no agent, and the warnings.
 fn closing_lines(group: &Group) -> String {
     let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
-    hint.unwrap_or_default() + &warnings_text(group.warnings.iter().flatten())
+    let blocked = group.next.as_ref().filter(|_| is_quarantined(group)).zip(recovery_hint(group));
+    let blocked =
+        blocked.map(|(next, hint)| format!("warning: {} is quarantined and reaches no agent: {hint}\n", cell(next)));
+    hint.unwrap_or_default() + &blocked.unwrap_or_default() + &warnings_text(group.warnings.iter().flatten())
 }
 
 #[cfg(test)]

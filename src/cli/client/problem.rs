@@ -72,7 +72,7 @@ impl Refusal {
             Some(Code::RolloutOpen) => "wait for it, roll it back, or end it with --replaces ID",
             Some(Code::NothingToRevert) => "`ampora groups revert GROUP --to VERSION` returns to an earlier version",
             Some(Code::VersionQuarantined) => {
-                "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it"
+                "`ampora groups lift GROUP` ends the quarantine, and offers the version again if it is still assigned"
             }
             Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora regions list` shows all regions",
             Some(Code::RegionReadOnly) => "the other cluster must invite this one with `--grant rollouts`",

@@ -10,7 +10,7 @@ use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{Assign, Edit};
 use ampora_raft::records::Group;
 use ampora_rest::changes::ChangeQuery;
-use ampora_rest::groups::{self as rest, DeleteDryRun, PutGroup, RevertQuery};
+use ampora_rest::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -70,8 +70,9 @@ pub(super) async fn lift(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
+    let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
     let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
-    let request = ChangeRequest::new(vec![edit], &query)?;
+    let request = ChangeRequest::new(vec![edit], &query)?.expecting(expected_drop)?;
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
 }
 

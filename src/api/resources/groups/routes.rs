@@ -89,6 +89,8 @@ fn routes() -> Vec<Route> {
 fn rollback_routes() -> Vec<Route> {
     vec![
         describe_change(Route::change(LIFT_QUARANTINE, change::lift))
+            .optional_body()
+            .example(json!({"expected_drop": {"logs": 90}}))
             .description(
                 "Ends the quarantines of the group, and lets `apply` assign a reverted release again. An assigned \
                  release that was quarantined is offered again, but never to all agents at once.",

@@ -143,7 +143,7 @@ fn describe_operation(resource: &Resource, route: &Route, schemas: &mut Schemas)
         codes.extend([Code::InvalidJson, Code::UnsupportedMediaType, Code::ValidationFailed]);
     }
     if !content.is_empty() {
-        object["requestBody"] = json!({"required": true, "content": content});
+        object["requestBody"] = json!({"required": route.needs_body, "content": content});
     }
     object["responses"] = describe_responses(route, codes, schemas);
     object

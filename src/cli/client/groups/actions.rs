@@ -2,14 +2,15 @@
 
 use ampora_rest::changes::{ChangeQuery, Effect};
 use ampora_rest::groups::{
-    DELETE_GROUP, DeleteDryRun, GroupPreview, LIFT_QUARANTINE, PREVIEW_GROUP, PreviewQuery, REVERT_GROUP, RevertQuery,
+    DELETE_GROUP, DeleteDryRun, GroupPreview, LIFT_QUARANTINE, Lift, PREVIEW_GROUP, PreviewQuery, REVERT_GROUP,
+    RevertQuery,
 };
 use ampora_rest::rollouts::RolloutState;
 
 use super::{CHANGED, DRY_RUN, FileArgs, empty, warnings_text};
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
 use crate::client::cells::{cell, optional, yes_no};
-use crate::client::change::{EffectArgs, OverrideArgs};
+use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::configs::show_deleted;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::output::{Renderers, print_note};
@@ -43,6 +44,8 @@ pub struct LiftArgs {
     /// Group
     #[arg(value_parser = parse_name)]
     name: String,
+    #[command(flatten)]
+    drop: DropArgs,
     #[command(flatten)]
     effect: EffectArgs,
     #[command(flatten)]
@@ -125,6 +128,7 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
 /// Lifts a quarantine.
 pub(super) async fn lift(context: &CommandContext, args: LiftArgs) -> Result<(), CliError> {
     let call = LIFT_QUARANTINE.at([&args.name]).query(&args.overrides.query(args.effect));
+    let call = call.body(&Lift { expected_drop: args.drop.expected_drop() });
     context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
 }
 

@@ -90,7 +90,9 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     let (why, config) = config_reason(&app, agents[5]).await;
     assert_eq!(why, "quarantined");
     assert!(config["hint"].as_str().unwrap().contains("ampora groups lift prod"));
-    let lifted = post_action(&app, "quarantine/lift").await;
+    let drop = json!({"expected_drop": {"logs": 90}});
+    let lifted = app.write(Method::POST, "/groups/prod/quarantine/lift").json(&drop).send().await.ok(200);
+    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["expected_drop"], drop["expected_drop"]);
     assert_eq!((&lifted["quarantined"], &lifted["next"]["version"]), (&Value::Null, &json!(2)));
     assert_eq!(config_reason(&app, agents[5]).await.0, "waiting");
     app.write(Method::POST, "/groups/prod/quarantine/lift").send().await.problem(409, "nothing_quarantined");
