@@ -55,6 +55,9 @@ pub struct RolloutData {
     pub signal: Option<Signal>,
     /// The destination or the component at which it is lost.
     pub place: Option<Arc<str>>,
+    /// Whether the configuration itself drops the items, so that `expected_drop` could allow for the loss.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_intended: bool,
     /// The agents on the new version.
     pub new: DataSide,
     /// The agents that still run the old version.

@@ -63,7 +63,7 @@ closed_enum! {
         Offline = "offline",
         /// The agent does not have the capability `ReportsOwnMetrics`.
         NoCapability = "no_capability",
-        /// The first report is due about a minute after the collector starts.
+        /// The first rates take up to two minutes after a collector starts or joins a node.
         Starting = "starting",
         /// The configuration has its own `readers`, which replace the one that Ampora offers.
         OwnReaders = "own_readers",

@@ -101,8 +101,8 @@ pub struct Concern {
     pub severity: ConcernSeverity,
     /// The problem in one sentence.
     pub text: String,
-    /// The redacted message of one agent. The messages of the other agents differ from it only in numbers, uids and
-    /// addresses.
+    /// The reason of a pause, or the redacted message of one agent. The messages of the other agents differ from it only
+    /// in numbers, uids and addresses.
     pub message: Option<Arc<str>>,
     pub agents: usize,
     /// At most 10 of the affected groups.

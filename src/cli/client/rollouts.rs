@@ -261,9 +261,10 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
     lines.extend(count_lines(&rollout.counts));
     lines.extend(data::lines(rollout));
-    // The ids of another cluster mean nothing to this cluster's filter.
-    if failed_count(&rollout.counts) > 0 && rollout.region.is_none() {
-        lines.push(("hint", failed_agents_hint(&rollout.id)));
+    // The ids of another cluster mean nothing to this cluster.
+    if rollout.region.is_none() {
+        let failed = (failed_count(&rollout.counts) > 0).then(|| failed_agents_hint(&rollout.id));
+        lines.extend(failed.into_iter().chain(data::hints(rollout)).map(|hint| ("hint", hint)));
     }
     let failures = Table::new(&rollout.failures, options)
         .column("AGENTS", |failure| failure.agents)

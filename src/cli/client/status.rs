@@ -3,7 +3,7 @@
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
 use ampora_rest::probes::{HealthReport, HealthStatus, READY, Subsystems};
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_rest::summary::{Concern, ConcernCode, SHOW_SUMMARY};
 use serde::{Deserialize, Serialize};
 
 use super::args::StatusArgs;
@@ -18,7 +18,7 @@ use crate::CliError;
 /// Maximum number of unreachable nodes listed.
 const UNREACHABLE_LISTED_MAX: usize = 7;
 
-/// The answers of `/health/ready` and `/cluster`, and the losses of data in `/summary`.
+/// The answers of `/health/ready` and `/cluster`, and the losses of data and stopped changes in `/summary`.
 #[derive(Clone, Serialize, Deserialize)]
 struct Status {
     url: String,
@@ -28,6 +28,8 @@ struct Status {
     cluster_error: Option<String>,
     /// One sentence for each place where data is lost.
     data_loss: Vec<String>,
+    /// One sentence for each paused rollout and each quarantined version.
+    stopped_changes: Vec<String>,
 }
 
 const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status| vec![cell(&status.url)] };
@@ -60,20 +62,30 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         }
         Err(error) => return Err(error),
     };
-    let data_loss = if cluster.is_some() { fetch_data_loss(context).await } else { Vec::new() };
+    let concerns = if cluster.is_some() { fetch_concerns(context).await } else { Vec::new() };
+    let texts = |codes: &[ConcernCode]| {
+        concerns.iter().filter(|concern| codes.contains(&concern.code)).map(|concern| concern.text.clone()).collect()
+    };
+    let data_loss = texts(&[ConcernCode::DataLoss]);
+    let stopped_changes = texts(&[ConcernCode::RolloutPaused, ConcernCode::Quarantined]);
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
     let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
-    let mut status =
-        Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error, data_loss });
+    let mut status = Reply::from(Status {
+        url: client.base_url().to_owned(),
+        ready,
+        cluster,
+        cluster_error,
+        data_loss,
+        stopped_changes,
+    });
     // The JSON output also has the fields that this version does not know.
     (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
     Ok((status, is_ready))
 }
 
-/// Describes the losses of data. A failure is not an error, because the status is needed most when calls fail.
-async fn fetch_data_loss(context: &CommandContext) -> Vec<String> {
-    let concerns = context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default();
-    concerns.into_iter().filter(|concern| concern.code == ConcernCode::DataLoss).map(|concern| concern.text).collect()
+/// Returns the problems of the fleet. A failure is not an error, because the status is needed most when calls fail.
+async fn fetch_concerns(context: &CommandContext) -> Vec<Concern> {
+    context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default()
 }
 
 fn status_text(status: &Status, _: &RenderOptions) -> String {
@@ -85,7 +97,7 @@ fn status_text(status: &Status, _: &RenderOptions) -> String {
         return card(&lines);
     };
     let mut attention = attention_lines(cluster);
-    attention.extend(status.data_loss.iter().map(cell));
+    attention.extend(status.data_loss.iter().chain(&status.stopped_changes).map(cell));
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
@@ -169,7 +181,14 @@ mod tests {
         let cluster_error = cluster.as_ref().err().map(ToString::to_string);
         rendered(
             STATUS,
-            &Status { url: "http://h".to_owned(), ready, cluster: cluster.ok(), cluster_error, data_loss: Vec::new() },
+            &Status {
+                url: "http://h".to_owned(),
+                ready,
+                cluster: cluster.ok(),
+                cluster_error,
+                data_loss: Vec::new(),
+                stopped_changes: Vec::new(),
+            },
         )
     }
 
@@ -191,8 +210,17 @@ mod tests {
     #[test]
     fn lost_data_needs_attention() {
         let (cluster, data_loss) = (Some(cluster_of(&[true])), vec!["2 agents lose logs.".to_owned()]);
-        let text =
-            rendered(STATUS, &Status { url: String::new(), ready: None, cluster, cluster_error: None, data_loss });
+        let text = rendered(
+            STATUS,
+            &Status {
+                url: String::new(),
+                ready: None,
+                cluster,
+                cluster_error: None,
+                data_loss,
+                stopped_changes: Vec::new(),
+            },
+        );
         assert!(text.contains("attention  2 agents lose logs.\n"), "{text}");
     }
 

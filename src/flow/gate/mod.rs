@@ -55,7 +55,7 @@ pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let control = Control(old);
     let usual_shares = PerSignal::from_fn(|signal| control.usual_share(signal));
     let votes: Vec<Vote> = new.iter().map(|canary| Vote::of(canary, change, &usual_shares)).collect();
-    let gate = Gate { new, votes: &votes, control };
+    let gate = Gate { new, votes: &votes, control, change };
     let ruling = if change.telemetry_off {
         Ruling::plain(Verdict::NoTelemetry, "The change switches telemetry off, so its data cannot be judged.".into())
     } else {
@@ -163,6 +163,7 @@ struct Gate<'a> {
     new: &'a [Canary],
     votes: &'a [Vote],
     control: Control<'a>,
+    change: &'a Change,
 }
 
 impl Gate<'_> {
@@ -203,7 +204,7 @@ impl Gate<'_> {
         let place = format!("on {affected} of {}, {loss}", agents(active));
         let (verdict, mut text) = match comparison {
             Comparison::Suffers => {
-                (Verdict::Backend, format!("Both versions lose {signal}, so neither is blamed: {place}."))
+                (Verdict::Backend, format!("Both versions lose {signal}, so neither is blamed: {loss}."))
             }
             _ if !is_confirmed => {
                 (Verdict::Suspect, format!("The new version may lose {signal}: {place}. More exports are needed."))
@@ -226,7 +227,7 @@ impl Gate<'_> {
         let may_roll_back = verdict == Verdict::Losing && is_compared && witnesses > 1;
         if verdict == Verdict::Losing {
             let weakness = if may_roll_back { "" } else { " The evidence is too weak for an automatic rollback." };
-            text = format!("{text} {}{weakness}", advice(loss.cause));
+            text = format!("{text} {}{weakness}", advice(loss.cause, self.change.expected_drop[signal]));
         }
         Some(Ruling { verdict, may_roll_back, text, loss: Some(loss.clone()) })
     }
@@ -276,7 +277,10 @@ impl Gate<'_> {
                 0 => String::new(),
                 losing => format!(" Data is lost on {}, too few to blame the version.", agents(losing)),
             };
-            let text = format!("The new version delivers {signals} as expected on {}.{exception}", agents(delivering));
+            let is_declared = Signal::ALL.into_iter().any(|signal| self.change.expected_drop[signal] > 0);
+            let but = if is_declared { ", apart from the expected drop" } else { "" };
+            let agents = agents(delivering);
+            let text = format!("The new version delivers {signals} as expected on {agents}{but}.{exception}");
             Ruling::plain(Verdict::Ok, text)
         } else if waiting > 0 || self.votes.is_empty() {
             Ruling::plain(Verdict::Pending, "The gate waits for the own metrics of the new version.".into())
@@ -307,16 +311,20 @@ fn commonest<'a>(losses: &[&'a Loss]) -> Option<&'a Loss> {
     counts.into_iter().rev().max_by_key(|(_, count)| *count).map(|(loss, _)| loss)
 }
 
-/// Returns the place where an operator should look first.
-const fn advice(cause: Cause) -> &'static str {
-    match cause {
+/// Returns the place where an operator should look first. `declared` is the percentage that may be dropped.
+fn advice(cause: Cause, declared: u8) -> String {
+    let advice = match cause {
         Cause::Failing => "Check the exporter's credentials, path and queue size.",
         Cause::Stuck => "Check the exporter's endpoint and TLS settings.",
         Cause::Refusing => "Check the memory limiter and the exporters' queue sizes.",
         Cause::Backlog => "Check the exporter's batch size and number of consumers.",
+        Cause::Filtered | Cause::Missing if declared > 0 => {
+            return format!("That is more than the expected drop of {declared} %.");
+        }
         Cause::Filtered | Cause::Missing => "If that is intended, declare it as an expected drop.",
         Cause::Silent => "Check the receiver's endpoint and its pipelines.",
-    }
+    };
+    advice.to_owned()
 }
 
 fn agents(count: usize) -> String {

@@ -42,7 +42,7 @@ fn each_fault_is_caught_within_three_exports_and_its_place_is_named() {
             let (at, judgment) = rollout.decision(seed);
             let text =
                 format!("The new version loses logs: on 2 of 2 agents, {place}. The old version works on 2 agents.");
-            let advised = format!("{text} {}", super::advice(judgment.loss.as_ref().unwrap().cause));
+            let advised = format!("{text} {}", super::advice(judgment.loss.as_ref().unwrap().cause, 0));
             assert!(judgment.verdict == Verdict::Losing && judgment.text.starts_with(&advised), "{name}: {judgment:?}");
             assert_eq!(judgment.text.ends_with("too weak for an automatic rollback."), !judgment.may_roll_back);
             assert!(at <= THIRD_EXPORT, "{name}");
@@ -103,6 +103,11 @@ fn only_a_declared_drop_is_excused() {
     assert_eq!([dropping(keeping(10), 90), dropping(keeping(0), 100)], [Verdict::Ok; 2]);
     assert_eq!(dropping(fault("removed"), 100), Verdict::TooLittleTraffic);
     assert_eq!(dropping(fault("401"), 100), Verdict::Losing);
+
+    let mut understated = keeping(0);
+    understated.change.expected_drop.logs = 90;
+    let text = understated.decision(0).1.text;
+    assert!(text.contains("more than the expected drop of 90 %"), "{text}");
 }
 
 #[test]

@@ -195,7 +195,9 @@ impl Overview {
         let rollouts = rollouts.filter(|it| self.traffic.groups.contains_key(&it.group) && it.may_have_offered());
         let markers = rollouts.take(MARKED_ROLLOUTS_MAX).flat_map(|rollout| {
             let offered_at = rollout.stages.first().map_or(rollout.started_at, |stage| stage.opened_at);
-            values::markers(rollout, offered_at, self.since)
+            // A rollout that continues another one changes no version by starting.
+            let is_continuation = rollout.continues != rollout.id && offered_at >= self.since;
+            values::markers(rollout, offered_at, self.since).skip(is_continuation.into())
         });
         let mut markers: Vec<_> = markers.collect();
         markers.sort_by(|a, b| a.at.cmp(&b.at));

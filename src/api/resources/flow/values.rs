@@ -78,7 +78,7 @@ pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
     match cause {
         SilenceCause::Offline => "The agent is not connected.",
         SilenceCause::NoCapability => "The agent cannot send its own metrics. Run the collector under the supervisor.",
-        SilenceCause::Starting => "The first report is due about a minute after the collector starts.",
+        SilenceCause::Starting => "The first rates take up to two minutes after a collector starts or joins a node.",
         SilenceCause::OwnReaders => {
             "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
              check collector` prints the lines that keep both."

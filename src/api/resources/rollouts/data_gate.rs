@@ -1,7 +1,7 @@
 //! The API representation of the data gate's verdict, and of a declared drop.
 
 use ampora_base::timestamp::rfc3339;
-use ampora_flow::{Counts, Figures, PerSignal, Signal, Verdict};
+use ampora_flow::{Cause, Counts, Figures, PerSignal, Signal, Verdict};
 use ampora_raft::records::{DataCheck, ExpectedDrop};
 use ampora_rest::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
 use ampora_view::redact;
@@ -26,6 +26,7 @@ pub(super) fn data_body(check: &DataCheck) -> RolloutData {
         at: rfc3339(check.at),
         signal: loss.map(|loss| signal_name(loss.signal)),
         place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(redact::shared),
+        may_be_intended: loss.is_some_and(|loss| matches!(loss.cause, Cause::Filtered | Cause::Missing)),
         new: DataSide { examples: check.examples.clone(), ..side_body(&judgment.new) },
         old: side_body(&judgment.old),
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_flow::Verdict;
 use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
@@ -103,7 +104,25 @@ fn of_paused_rollout(rollout: &Rollout) -> Option<Concern> {
     let Rollout { to, group, .. } = rollout;
     (rollout.state == RolloutState::Paused).then(|| {
         let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
-        Concern { groups: vec![Arc::clone(group)], ..warning(ConcernCode::RolloutPaused, text, rollout.changed_at) }
+        let paused = Concern {
+            message: (!rollout.reason.is_empty()).then(|| redact::shared(&rollout.reason)),
+            groups: vec![Arc::clone(group)],
+            ..warning(ConcernCode::RolloutPaused, text, rollout.changed_at)
+        };
+        // The agents that have the version keep it during a pause, and so go on losing data.
+        let judgment = rollout.progress.data.as_ref().map(|check| &check.judgment);
+        match judgment
+            .filter(|it| it.verdict == Verdict::Losing)
+            .and_then(|it| Some((it.loss.as_ref()?, it.new.losing)))
+        {
+            None => paused,
+            Some((loss, agents)) => Concern {
+                severity: ConcernSeverity::Error,
+                text: format!("{}, because it loses {}", paused.text, loss.signal),
+                agents: agents as usize,
+                ..paused
+            },
+        }
     })
 }
 

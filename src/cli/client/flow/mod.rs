@@ -67,8 +67,12 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
     let off_text = if off > 0 { format!("; telemetry is off for {off}") } else { String::new() };
     let mut lines = vec![("reporting", format!("{reporting} of {}{off_text}", agents_text(total)))];
     if reporting > 0 {
+        let filtered: f64 = active(&flow.signals).map(|(_, rates)| rates.filtered).sum();
         let data = match losing {
             0 if active(&flow.signals).next().is_none() => "nothing flows".to_owned(),
+            0 if filtered > 0.0 => {
+                format!("no reporting agent fails to deliver, and processors drop {}", rate(filtered))
+            }
             0 => "no reporting agent loses data".to_owned(),
             _ => counted(losing as u64, "agent loses data", "agents lose data"),
         };

@@ -16,9 +16,9 @@ pub(in crate::client) fn rate(per_second: f64) -> String {
     format!("{}/s", scaled(per_second))
 }
 
-/// Formats a size with at most three digits, such as `212 MB`.
+/// Formats the memory of a process, such as `203 MiB`.
 pub(in crate::client) fn size(bytes: u64) -> String {
-    if bytes < 1000 { format!("{bytes} B") } else { format!("{}B", scaled(bytes as f64)) }
+    format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 
 /// Formats a share between 0 and 1 as a percentage with two digits. Only zero is shown as `0 %`.
@@ -79,7 +79,7 @@ mod tests {
         let rates = [0.0, 0.004, 0.5, 12.34, 100.0, 900.4, 999.6, 9_700.0, 120_400.0, 1_080_000.0].map(rate);
         let expected = ["0", "< 0.1/s", "0.5/s", "12.3/s", "100/s", "900/s", "1 k/s", "9.7 k/s", "120 k/s", "1.08 M/s"];
         assert_eq!(rates, expected);
-        assert_eq!([512, 212_400_000].map(size), ["512 B", "212 MB"]);
+        assert_eq!([512, 212_400_000].map(size), ["1 MiB", "203 MiB"]);
     }
 
     #[test]

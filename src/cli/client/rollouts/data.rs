@@ -1,8 +1,8 @@
 //! Formats the verdict of the data gate, and the data of the new version beside that of the old one.
 
-use ampora_rest::data_gate::{DataSide, ExpectedDrop, RolloutData};
+use ampora_rest::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
 use ampora_rest::flow::Signal;
-use ampora_rest::rollouts::Rollout;
+use ampora_rest::rollouts::{Gate, Rollout, RolloutState};
 
 use crate::client::cells::{cell, joined, spaced};
 use crate::client::flow::numbers::{active, with_rates};
@@ -25,6 +25,30 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         lines.extend(sides.map(|(title, side)| (title, side_text(side))));
     }
     lines
+}
+
+/// Returns the commands that can follow a stop by the data gate.
+pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
+    let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
+        return Vec::new();
+    };
+    let (id, group) = (cell(&rollout.id), cell(&rollout.group));
+    let declare = |command| {
+        let signal = data.signal.filter(|_| data.may_be_intended)?;
+        Some(format!("if the drop is intended: `ampora groups {command} {group} --expect-drop {signal}=PERCENT`"))
+    };
+    match (&rollout.state, &data.verdict) {
+        (RolloutState::Paused, DataVerdict::Losing) => {
+            let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");
+            [back].into_iter().chain(declare("put")).collect()
+        }
+        (RolloutState::Paused, DataVerdict::Ok) => {
+            vec![format!("data arrives again: `ampora rollouts resume {id}` continues the rollout")]
+        }
+        (RolloutState::Paused, _) => vec![format!("once data arrives: `ampora rollouts resume {id}`")],
+        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(declare("lift")),
+        _ => Vec::new(),
+    }
 }
 
 fn side_text(side: &DataSide) -> String {

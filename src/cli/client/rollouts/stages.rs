@@ -1,6 +1,6 @@
 //! Formats the stages of rollouts and previews.
 
-use ampora_rest::rollouts::{Gate, Rollout, RolloutPreview, RolloutStage, StageState};
+use ampora_rest::rollouts::{Gate, Rollout, RolloutPreview, RolloutStage, RolloutState, StageState};
 
 use crate::client::cells::{cell, joined, optional};
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
@@ -28,7 +28,8 @@ pub(super) fn plan_lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
             (Gate::Disconnected, &gates.disconnected),
         ];
         let gates = gates.map(|(gate, value)| format!("{gate} {}/{}", value.count, value.limit));
-        lines.push(("gates", format!("{}; then {}", gates.join(", "), optional(rollout.on_gate.as_ref()))));
+        let data = if rollout.data.is_some() { ", data" } else { "" };
+        lines.push(("gates", format!("{}{data}; then {}", gates.join(", "), optional(rollout.on_gate.as_ref()))));
     }
     lines
 }
@@ -41,7 +42,10 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
     Table::new(&stages, options)
         .column("STAGE", |(position, stage)| stage_title(*position, stage.name.as_deref()))
         .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
-        .column("STATE", |(_, stage)| &stage.state)
+        .column("STATE", |(_, stage)| match stage.state {
+            StageState::Running | StageState::Soaking if rollout.state == RolloutState::Paused => cell(&rollout.state),
+            _ => cell(&stage.state),
+        })
         .column("CONFIRMED", |(_, stage)| once_opened(stage, progress_bar(stage)))
         .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed.saturating_add(stage.unhealthy))))
         .column("SILENT", |(_, stage)| once_opened(stage, cell(stage.silent)))

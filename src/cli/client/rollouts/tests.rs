@@ -59,6 +59,7 @@ fn details_compare_the_data_of_both_versions() {
         at: A_MINUTE_AGO.to_owned(),
         signal: Some(Signal::Logs),
         place: None,
+        may_be_intended: true,
         new: DataSide { losing: 4, signals: signals(9_700.0), before: Some(old.signals), examples, ..old.clone() },
         old,
     };
@@ -66,6 +67,11 @@ fn details_compare_the_data_of_both_versions() {
     let counts = RolloutCounts { failed: 0, unhealthy: 0, ..rollout().counts };
     let rollout = Rollout { data: Some(data), expected_drop, counts, failures: Vec::new(), reason: None, ..rollout() };
     assert_snapshot!(rendered(DETAILS, &rollout));
+
+    let hints =
+        |state| data::hints(&Rollout { state, gate: Some(ampora_rest::rollouts::Gate::Data), ..rollout.clone() });
+    assert!(hints(RolloutState::Paused)[1].contains("groups put prod --expect-drop logs="));
+    assert!(hints(RolloutState::RolledBack)[0].contains("groups lift prod --expect-drop logs="));
 }
 
 /// Returns a rollout whose first stage is running.

@@ -23,6 +23,7 @@ fn source() -> impl Strategy<Value = Source> {
     let label = (prop::sample::select(vec!["env", "a"]), any::<bool>())
         .prop_map(|(key, has_default)| LabelUse { key: key.into(), has_default });
     (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
+        secrets: Default::default(),
         template,
         hash,
         labels: Vec::from_iter(label),
