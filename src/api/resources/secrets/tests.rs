@@ -47,6 +47,13 @@ fn desired_values(app: &TestApp, uid: InstanceUid) -> Vec<u32> {
     release.iter().flat_map(|it| it.secret_values()).map(|id| fleet.secret_value(id).unwrap().version).collect()
 }
 
+/// Returns the effect in an answer without the hashes of its releases, which the random id of a new value decides.
+fn effect(answer: &Value) -> Value {
+    let mut effect = answer["effect"].clone();
+    effect["starts"].as_array_mut().unwrap().iter_mut().for_each(|start| start["to"]["hash"] = Value::Null);
+    effect
+}
+
 #[tokio::test]
 async fn a_new_value_is_one_change_for_all_its_groups_and_the_same_value_is_none() {
     let (app, agent) = app().await;
@@ -62,7 +69,7 @@ async fn a_new_value_is_one_change_for_all_its_groups_and_the_same_value_is_none
     assert_eq!(desired_values(&app, agent), [1]);
     let changed = put(&app, "", json!({"value": "second value"})).await.ok(200);
     let groups: Vec<_> = changed["effect"]["starts"].as_array().unwrap().iter().map(|it| &it["group"]).collect();
-    assert_eq!((groups, &changed["effect"]), (vec![&json!("edge"), &json!("prod")], &dry_run["effect"]));
+    assert_eq!((groups, effect(&changed)), (vec![&json!("edge"), &json!("prod")], effect(&dry_run)));
     assert_eq!(changed["effect"]["diffs"], json!([{"group": "prod", "text": "# secret key changed\n"}]));
     assert_eq!((desired_values(&app, agent), &changed["hosts"]), (vec![2], &json!(["otlp.example.com"])));
 
@@ -200,7 +207,8 @@ async fn a_viewers_dry_run_confirms_no_guess_and_creates_no_key() {
     assert!(empty.get("/secrets-key").await.ok(200)["id"].is_null());
     let (app, _) = app().await;
     let [right, wrong] = [dry_run(&app, "first value").await, dry_run(&app, "other value").await];
-    assert_eq!((&right["version"], &right["effect"]), (&wrong["version"], &wrong["effect"]));
+    assert_eq!((&right["version"], effect(&right)), (&wrong["version"], effect(&wrong)));
+    assert_ne!(right["effect"], dry_run(&app, "first value").await["effect"], "a hash must not follow from the value");
 }
 
 #[tokio::test]
