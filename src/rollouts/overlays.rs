@@ -62,6 +62,7 @@ impl OverlayPlanner {
             .retain(|group, batch| waiting.contains_key(group) || !batch.works(fleet) && !batch.is_overdue(fleet, now));
         for (group, mut candidates) in waiting {
             let size = match self.0.get(&group) {
+                Some(last) if last.is_outdated(fleet) => last.agents.len(),
                 Some(last) if last.works(fleet) => BATCH_MAX.min(2 * last.agents.len()),
                 Some(last) if last.is_overdue(fleet, now) => last.agents.len(),
                 Some(_) => continue,
@@ -116,6 +117,11 @@ impl Batch {
                 is_confirmed && (*was_unhealthy || !agent.is_unhealthy())
             })
         })
+    }
+
+    /// Returns `true` if the parts of every agent have changed again, so that their answers would prove nothing.
+    fn is_outdated(&self, fleet: &Fleet) -> bool {
+        self.agents.iter().all(|(uid, _)| fleet.agent(*uid).is_some_and(|agent| !fleet.has_due_parts(agent)))
     }
 
     fn is_overdue(&self, fleet: &Fleet, now: FleetTime) -> bool {

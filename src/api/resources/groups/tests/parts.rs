@@ -2,6 +2,7 @@
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentUpdate, ConfigStatus, Unrenderable};
+use ampora_rollouts::phase::SOAK_MIN_MS;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -66,7 +67,10 @@ async fn only_the_agents_whose_files_change_are_offered_a_part_or_become_canarie
     assert_eq!(app.memory.view().fleet.open_rollout("prod").unwrap().stages[0].named, [nginx]);
     assert_eq!(config(&app, nginx).await["why"], "applying");
     app.answer_offers(&[nginx], ConfigStatus::Applied, "");
-    (0..4).for_each(|_| app.plan_rollouts());
+    for _ in 0..4 {
+        app.plan_rollouts();
+        app.advance_fleet_time(SOAK_MIN_MS);
+    }
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["parts"], &group["confirmed"]), (&json!(["export@1"]), &json!(3)));
     assert_eq!(group["running"].as_array().unwrap().len(), 1, "{group}");
@@ -233,7 +237,7 @@ async fn apply_checks_parts_as_a_whole_and_tells_a_viewer_nothing_about_a_secret
             "configurations": {"extra": {"files": [{"body": part}]}},
             "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}, "parts": [{"name": "extra"}]}},
         });
-        app.write(Method::POST, &format!("/apply{query}")).role(role).json(&body).send().await
+        app.request(Method::POST, &format!("/api/v1/apply{query}")).role(role).json(&body).send().await
     };
     let dangling = apply("", "operator", "service: {pipelines: {logs: {exporters: [lost]}}}").await;
     let detail = dangling.problem(422, "validation_failed")["detail"].to_string();

@@ -53,6 +53,16 @@ async fn a_temporary_part_comes_and_goes_by_slow_start() {
 }
 
 #[tokio::test]
+async fn a_removal_does_not_wait_for_an_agent_that_has_not_confirmed_the_part() {
+    let ((app, agents), mut planner) = (app().await, OverlayPlanner::default());
+    put_parts(&app, verbose(&app, "*")).await.ok(200);
+    assert_eq!(step(&app, &mut planner, &agents).await, agents[..1]);
+    put_parts(&app, json!([])).await.ok(200);
+    app.plan_overlays(&mut planner);
+    assert_eq!(desired(&app, agents[0]).await["sources"], json!(["edge@1"]));
+}
+
+#[tokio::test]
 async fn a_failure_ends_the_part_and_is_not_held_against_the_open_rollout() {
     let ((app, agents), mut planner) = (app().await, OverlayPlanner::default());
     app.upload_version("edge", &format!("{BASE}# new\n")).await;
