@@ -1,5 +1,5 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import { is, printFilter, type Term } from '~/filter/terms'
+import { is, membersFilter, printFilter, type Term } from '~/filter/terms'
 import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
@@ -34,8 +34,7 @@ export const matchingMembersQuery = (group: string, selector: string) =>
   queryOptions({
     queryKey: ['agents', 'counts', { group, selector }],
     queryFn: async ({ signal }) => {
-      const members = printFilter([is('group', group)])
-      const query = { filter: selector === '*' ? members : `${members}, (${selector})`, by: 'state' }
+      const query = { filter: membersFilter(group, selector), by: 'state' }
       return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).total
     },
     ...BY_EVENTS,

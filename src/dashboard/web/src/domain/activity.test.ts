@@ -18,6 +18,8 @@ describe('an entry of the activity', () => {
     expect(activityView(entry({})).text).toBe('changed group prod')
     expect(activityView(entry({ before: runs(1), after: runs(2) })).text).toBe('assigned edge@2 to prod')
     expect(activityView(entry({ before: {}, after: { plan: {} } })).text).toBe('changed the rollout plan of prod')
+    const temporary = entry({ before: {}, after: { temporary_parts: [{}] } })
+    expect(activityView(temporary).text).toBe('changed the temporary parts of prod')
     expect(activityView(entry({ before: null, after: runs(2) })).text).toBe('created group prod')
   })
 

@@ -5,6 +5,7 @@ import type { Tone } from './tones'
 interface Assigned {
   configuration: string
   version: number
+  parts?: string[]
 }
 interface GroupState {
   assignment?: { next?: Assigned | null; settled?: Assigned | null } | null
@@ -13,13 +14,14 @@ interface GroupState {
   pace?: string
   plan?: unknown
   telemetry?: unknown
+  temporary_parts?: unknown
 }
 
 /** Reads the version of a group from its state in an audit record. */
 const runs = (state: unknown) => {
   const assignment = (state as GroupState | null | undefined)?.assignment
   const version = assignment?.next ?? assignment?.settled
-  return version ? versionName({ name: version.configuration, version: version.version }) : null
+  return version ? versionName({ ...version, name: version.configuration }) : null
 }
 
 const nameIn = (state: unknown) => (state as { name?: string } | null | undefined)?.name
@@ -32,6 +34,8 @@ function groupChange({ before, after, target }: Activity): string {
   if (from !== to) return to ? `assigned ${to} to ${target}` : `took ${from} away from ${target}`
   const [old, now] = [before as GroupState, after as GroupState]
   if (JSON.stringify(old.selector) !== JSON.stringify(now.selector)) return `changed who belongs to ${target}`
+  if (JSON.stringify(old.temporary_parts) !== JSON.stringify(now.temporary_parts))
+    return `changed the temporary parts of ${target}`
   if (old.telemetry !== now.telemetry) return `switched the telemetry of ${target}`
   if (old.priority !== now.priority) return `changed the priority of ${target}`
   if (JSON.stringify([old.pace, old.plan]) !== JSON.stringify([now.pace, now.plan]))
@@ -49,6 +53,11 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'change.expected_drop': ({ target }) => `declared that ${target} drops data on purpose`,
   'version.create': ({ target }) => `saved ${target}`,
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,
+  'secret.put': ({ target }) => `set secret ${target}`,
+  'secret.delete': ({ target }) => `deleted secret ${target}`,
+  'secrets_key.create': () => 'created the secrets key',
+  'secrets_key.export': () => 'exported the secrets key',
+  'secrets_key.rotate': () => 'rotated the secrets key',
   'dispatch.create': ({ after }) => dispatched(after),
   'dispatch.cancel': ({ target }) => `cancelled dispatch ${target}`,
   'rollout.start': ({ target }) => `started the rollout of ${target}`,
@@ -79,8 +88,8 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'cluster.recover': ({ target }) => `rebuilt the cluster from ${target}`,
   'snapshot.take': () => 'took a backup',
   'snapshot.read': () => 'downloaded a backup',
-  'agent.read_raw': ({ target }) => `read agent ${target} with its secrets`,
-  'configuration.read_raw': ({ target }) => `read ${target} with its secrets`,
+  'agent.read_raw': ({ target }) => `read agent ${target} unredacted`,
+  'configuration.read_raw': ({ target }) => `read ${target} unredacted`,
   'session.create': () => 'signed in',
   'session.delete': () => 'signed out',
   'session.link': () => 'created a login link',

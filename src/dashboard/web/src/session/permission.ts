@@ -8,12 +8,16 @@ import type { Session } from '~/api/types'
 export type Role = Session['role']
 
 export const ROLES: Record<Role, { label: string; rank: number; description: string }> = {
-  viewer: { label: 'Viewer', rank: 0, description: 'Reads everything but secrets.' },
-  operator: { label: 'Operator', rank: 1, description: 'Changes agents, groups, configurations and rollouts.' },
+  viewer: { label: 'Viewer', rank: 0, description: 'Reads everything, with credentials redacted.' },
+  operator: {
+    label: 'Operator',
+    rank: 1,
+    description: 'Changes agents, groups, configurations, secrets and rollouts.',
+  },
   admin: {
     label: 'Administrator',
     rank: 2,
-    description: 'Changes everything, the cluster and its tokens too, and reads secrets.',
+    description: 'Changes everything, the cluster and its tokens too, and exports the secrets key.',
   },
 }
 

@@ -8,7 +8,7 @@ import type { LiveEvent } from './protocol'
 /** The queries that an event invalidates, by the prefix of its kind. */
 const INVALIDATED_BY: Record<string, QueryKey[]> = {
   configuration: [['configurations'], ['activity']],
-  group: [['groups'], ['agents'], ['configurations', 'list'], ['activity']],
+  group: [['groups'], ['agents'], ['configurations', 'list'], ['secrets'], ['activity']],
   watch: [['agents']],
   region: [SCOPE ? [] : ['regions']],
   rollout: [['rollouts'], ['groups'], ['activity']],

@@ -10,7 +10,7 @@ export function DeleteButton({ name, isUsed }: { name: string; isUsed: boolean }
   const navigate = useNavigate()
   return (
     <>
-      <RoleButton needs="operator" why={isUsed ? 'Groups run it.' : undefined} onClick={dialog.open}>
+      <RoleButton needs="operator" why={isUsed ? 'Groups use it.' : undefined} onClick={dialog.open}>
         Delete…
       </RoleButton>
       {isOpen && (

@@ -8,6 +8,7 @@ import { groupsQuery } from '~/api/groups'
 import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
 import { Diff } from '~/diff/Diff'
+import { usesOf } from '~/domain/parts'
 import { Page } from '~/ui/Page'
 import { Checks } from './Checks'
 import { SaveForm } from './SaveForm'
@@ -35,7 +36,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const [view, setView] = useState<View>('edit')
   const [selectedFinding, setSelectedFinding] = useState<Finding>()
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
-  const group = useQuery(groupsQuery()).data?.find(({ configuration }) => configuration?.name === name)?.name
+  const group = usesOf(name, useQuery(groupsQuery()).data ?? [])[0]?.group.name
   const check = useQuery(checkQuery(settled, group))
   const available = useQuery(availableComponentsQuery(group)).data
   const file = files[open]!

@@ -5,7 +5,7 @@ import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { Group } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { QuarantineNote } from '~/changes/QuarantineNote'
-import { capitalize, duration, plural, sentence, versionName } from '~/domain/format'
+import { capitalize, plural, sentence, versionName } from '~/domain/format'
 import { openQuarantine, runningVersion } from '~/domain/group'
 import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
 import { RoleButton } from '~/session/RoleButton'
@@ -13,7 +13,7 @@ import { Coded } from '~/ui/Coded'
 import { FleetBar } from '~/ui/FleetBar'
 import { LinkButton } from '~/ui/LinkButton'
 import { Note } from '~/ui/Note'
-import { useNow } from '~/ui/Time'
+import { TimeLeft } from '~/ui/Time'
 import classes from './GroupPage.module.css'
 
 /** Everything about a group that is under way or needs a decision. */
@@ -53,15 +53,17 @@ function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
     <Note tone={tone} title={title} actions={link}>
       <p>
         {progressText(rollout.counts, losingOf(rollout))}. Started by {rollout.started_by}.{' '}
-        {isSoaking && rollout.until && <TimeLeft until={rollout.until} />}{' '}
+        {isSoaking && rollout.until && (
+          <>
+            About <TimeLeft until={rollout.until} /> left.
+          </>
+        )}{' '}
         {rollout.reason && <Coded text={sentence(rollout.reason)} />}
       </p>
       <FleetBar shares={sharesOf(rollout, losingOf(rollout))} />
     </Note>
   )
 }
-
-const TimeLeft = ({ until }: { until: string }) => `About ${duration((Date.parse(until) - useNow()) / 1000)} left.`
 
 /** Offers the rollout that releases the agents that are held after a restore. */
 function HeldNote({ group }: { group: Group }) {

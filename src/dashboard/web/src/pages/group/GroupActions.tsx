@@ -8,7 +8,6 @@ import { ChangeDialog } from '~/changes/ChangeDialog'
 import { GroupDialog } from '~/changes/GroupDialog'
 import { RevertDialog } from '~/changes/RevertDialog'
 import { VersionFields } from '~/changes/VersionFields'
-import { versionName } from '~/domain/format'
 import { openQuarantine } from '~/domain/group'
 import { RoleButton } from '~/session/RoleButton'
 import dialog from '~/ui/Dialog.module.css'
@@ -65,7 +64,8 @@ function RollOutDialog({ group, onClose }: DialogProps) {
   const version = Number(choice.version) || newest
   const change = () => {
     if (!version) return 'Choose a configuration to see the effect.'
-    if (versionName(group.configuration) === `${name}@${version}`) return `${name}@${version} is already assigned.`
+    if (group.configuration?.name === name && group.configuration.version === version)
+      return `${name}@${version} is already assigned.`
     return putGroup(group.name, { configuration: { name, version } })
   }
   const search = { group: group.name, configuration: name || undefined, version: choice.version || undefined }

@@ -15,6 +15,7 @@ import { Flow } from './Flow'
 import { GroupActions } from './GroupActions'
 import { History } from './History'
 import { Members } from './Members'
+import { Parts } from './Parts'
 import { Plan } from './Plan'
 import { Variables } from './Variables'
 import { Versions } from './Versions'
@@ -65,6 +66,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
     <div className={columns.columns}>
       <div>
         <Versions group={group} />
+        <Parts group={group} />
         <Flow group={group} />
         <Plan group={group} />
       </div>

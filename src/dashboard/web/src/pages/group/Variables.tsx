@@ -1,8 +1,13 @@
 import { useDisclosure } from '@mantine/hooks'
+import { useQuery } from '@tanstack/react-query'
+import { Link } from '@tanstack/react-router'
+import { SCOPE } from '~/api/scope'
+import { secretsQuery } from '~/api/secrets'
 import type { Group } from '~/api/types'
 import { GroupDialog } from '~/changes/GroupDialog'
 import { useIsAtLeast } from '~/session/permission'
 import { Section } from '~/ui/Section'
+import { Time } from '~/ui/Time'
 import { EditLink } from './EditLink'
 import classes from './GroupPage.module.css'
 
@@ -13,9 +18,13 @@ export function Variables({ group }: { group: Group }) {
   const [isEditing, { open, close }] = useDisclosure(false)
   const hasValues = useIsAtLeast('operator')
   const variables = Object.entries(group.variables)
+  // Secrets do not leave their cluster.
+  const all = useQuery({ ...secretsQuery, enabled: !SCOPE }).data ?? []
+  const secrets = all.filter(({ used_by }) => used_by.some((user) => user.group === group.name))
+  const isEmpty = !variables.length && !secrets.length
   return (
-    <Section title="Variables" aside={<EditLink what="variables" onClick={open} />}>
-      {variables.length > 0 && (
+    <Section title="Variables and secrets" aside={<EditLink what="variables" onClick={open} />}>
+      {!isEmpty && (
         <dl className={classes.variables}>
           {variables.map(([name, value]) => (
             <div key={name}>
@@ -27,10 +36,22 @@ export function Variables({ group }: { group: Group }) {
               </dd>
             </div>
           ))}
+          {secrets.map(({ name, changed_at }) => (
+            <div key={`secret.${name}`}>
+              <dt className="clip" title={name}>
+                <Link to="/secrets" search={{ text: name }}>
+                  <code>{name}</code>
+                </Link>
+              </dt>
+              <dd className="clip">
+                Secret, changed <Time at={changed_at} />
+              </dd>
+            </div>
+          ))}
         </dl>
       )}
       <p className={classes.remark}>
-        {!variables.length && 'The group has none. '}A configuration uses a variable as <code>{'${ampora:NAME}'}</code>.
+        {isEmpty && 'The group has none. '}A configuration uses a variable as <code>{'${ampora:NAME}'}</code>.
       </p>
       {isEditing && <GroupDialog group={group} onClose={close} />}
     </Section>

@@ -1,11 +1,11 @@
 import { useQuery } from '@tanstack/react-query'
-import { Link } from '@tanstack/react-router'
 import { configurationQuery } from '~/api/configurations'
 import { SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
-import { count, versionName } from '~/domain/format'
+import { count, listed, versionName } from '~/domain/format'
 import { versionsOf, type VersionInGroup } from '~/domain/group'
 import { GroupProgress } from '~/fleet/GroupProgress'
+import { SourceLink } from '~/parts/SourceLink'
 import { Empty } from '~/ui/Empty'
 import { Section } from '~/ui/Section'
 import table from '~/ui/Table.module.css'
@@ -53,16 +53,15 @@ export function Versions({ group }: { group: Group }) {
   )
 }
 
-function Row({ name, version, tone, label, agents }: VersionInGroup) {
+function Row({ name, version, parts = [], tone, label, agents }: VersionInGroup) {
   // Stored versions do not leave their cluster.
   const { data } = useQuery({ ...configurationQuery(name), enabled: !SCOPE })
   const saved = data?.versions.find((one) => one.version === version)
   return (
     <tr>
       <td>
-        <Link className="link" to="/configurations/$name" params={{ name }} search={{ version: String(version) }}>
-          {name}@{version}
-        </Link>
+        <SourceLink className="link" name={name} version={version} />
+        {parts.length > 0 && <p className={classes.detail}>with {listed(parts)}</p>}
       </td>
       <td>
         <Toned tone={tone}>{label}</Toned>

@@ -1,0 +1,48 @@
+import { Link } from '@tanstack/react-router'
+import type { Use } from '~/domain/parts'
+import { PartKind, Recipients } from '~/parts/PartKind'
+import { Empty } from '~/ui/Empty'
+import table from '~/ui/Table.module.css'
+import { Toned } from '~/ui/Toned'
+import classes from './ConfigurationPage.module.css'
+
+/** The groups that are assigned a configuration, as their own or as a part. */
+export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
+  if (!uses.length) {
+    return <Empty title="No group uses it">Roll it out to a group, as its configuration or as a part.</Empty>
+  }
+  return (
+    <table className={`${table.table} ${classes.users}`}>
+      <thead>
+        <tr>
+          <th>Group</th>
+          <th>Assigned version</th>
+          <th>Kind</th>
+          <th>Goes to</th>
+        </tr>
+      </thead>
+      <tbody>
+        {uses.map(({ group, version, part }, index) => (
+          <tr key={index}>
+            <td>
+              <Link className="link" to="/groups/$name" params={{ name: group.name }}>
+                {group.name}
+              </Link>
+            </td>
+            <td>
+              <Toned tone={version === newest ? 'ok' : 'off'}>
+                {version}, {version === newest ? 'the newest' : 'older'}
+              </Toned>
+            </td>
+            <td>
+              <PartKind part={part} />
+            </td>
+            <td>
+              <Recipients part={part} />
+            </td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  )
+}

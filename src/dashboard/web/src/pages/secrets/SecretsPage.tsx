@@ -1,0 +1,73 @@
+import { IconPlus } from '@tabler/icons-react'
+import { useQuery } from '@tanstack/react-query'
+import { getRouteApi } from '@tanstack/react-router'
+import { useState } from 'react'
+import { deleteSecret, secretsQuery } from '~/api/secrets'
+import type { Secret } from '~/api/types'
+import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
+import { RoleButton } from '~/session/RoleButton'
+import { Empty } from '~/ui/Empty'
+import { Loaded } from '~/ui/Loaded'
+import { NameSearch } from '~/ui/NameSearch'
+import { Page } from '~/ui/Page'
+import { KeyNote } from './KeyNote'
+import { SecretDialog } from './SecretDialog'
+import { SecretsTable } from './SecretsTable'
+
+const route = getRouteApi('/secrets')
+
+/** The minimum length of a list with a search field. */
+const MANY = 12
+
+export function SecretsPage() {
+  const { text: wanted = '' } = route.useSearch()
+  const secrets = useQuery(secretsQuery)
+  const [editing, setEditing] = useState<Secret | 'new'>()
+  const [deleting, setDeleting] = useState<Secret>()
+  const names = secrets.data?.map(({ name }) => name) ?? []
+  const newButton = (
+    <RoleButton needs="operator" leftSection={<IconPlus size={15} />} onClick={() => setEditing('new')}>
+      New secret
+    </RoleButton>
+  )
+  return (
+    <Page
+      title="Secrets"
+      lead="Values that agents get and nobody reads back here. Whoever controls a receiving agent can read them."
+      actions={newButton}
+    >
+      {names.length > 0 && <KeyNote />}
+      {(wanted || names.length > MANY) && <NameSearch label="Find a secret" text={wanted} />}
+      <Loaded query={secrets}>
+        {(all) => {
+          const found = all.filter(({ name }) => name.includes(wanted))
+          if (found.length) return <SecretsTable secrets={found} onEdit={setEditing} onDelete={setDeleting} />
+          if (wanted) return <Empty title={`No secret is called “${wanted}”`} />
+          return (
+            <Empty title="No secrets yet" action={newButton}>
+              Store a password or an API key here, and write <code>{'${ampora:secret.NAME}'}</code> in a configuration.
+            </Empty>
+          )
+        }}
+      </Loaded>
+      {editing && (
+        <SecretDialog
+          secret={editing === 'new' ? undefined : editing}
+          taken={names}
+          onClose={() => setEditing(undefined)}
+        />
+      )}
+      {deleting && (
+        <ConfirmDialog
+          title={`Delete ${deleting.name}`}
+          verb="Delete secret"
+          isDangerous
+          run={() => deleteSecret(deleting.name)}
+          onClose={() => setDeleting(undefined)}
+        >
+          None of its values is offered again. This cannot be undone.
+        </ConfirmDialog>
+      )}
+    </Page>
+  )
+}
