@@ -43,6 +43,7 @@ export const VIEWS: Record<string, View> = {
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'Lower the memory limit' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
+  'configuration-users': { path: '/configurations/long-retry?tab=users', text: 'All members' },
   editor: {
     path: '/configurations/gateway/edit',
     act: async (page) => {
@@ -54,6 +55,12 @@ export const VIEWS: Record<string, View> = {
   'roll-out': { path: '/configurations/node-agent', act: clicks(/^Roll out version/), text: /^Roll out to \d+/ },
   groups: { path: '/groups', text: 'gateway@2 is quarantined' },
   group: { path: '/groups/prod-nodes', text: 'The rollout of node-agent@2 is' },
+  'group-file': {
+    path: '/groups/staging',
+    act: clicks('Show the merged file'),
+    text: 'Merged from node-agent@1 and long-retry@1',
+  },
+  secrets: { path: '/secrets', text: 'No secrets yet' },
   rollouts: { path: '/rollouts', text: 'Rolled back' },
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
