@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::parse::is_key_char;
+use super::version::{Relation, is_version};
 
 /// The maximum depth of a tree, which bounds the recursion of evaluation and printing.
 pub const DEPTH_MAX: usize = 32;
@@ -84,6 +85,8 @@ pub enum Test {
     NotIn(Vec<Arc<str>>),
     /// `key =~ pattern`, where `*` is any text and `?` one character.
     Like(Arc<str>),
+    /// `key<version` and its kin; values that are not versions do not match.
+    Version(Relation, Arc<str>),
 }
 
 /// A node of an encoded tree. Its children follow it.
@@ -174,6 +177,7 @@ fn is_valid(term: &Term) -> bool {
         Test::Exists | Test::Is(_) | Test::IsNot(_) => true,
         Test::In(values) | Test::NotIn(values) => (1..=VALUES_MAX).contains(&values.len()),
         Test::Like(pattern) => pattern.len() <= PATTERN_BYTES_MAX,
+        Test::Version(_, bound) => is_version(bound),
     }
 }
 
@@ -256,6 +260,7 @@ impl fmt::Display for Term {
             Test::In(values) => write!(f, "{key} in {}", List(values)),
             Test::NotIn(values) => write!(f, "{key} notin {}", List(values)),
             Test::Like(pattern) => write!(f, "{key}=~{}", Quoted(pattern)),
+            Test::Version(relation, bound) => write!(f, "{key}{relation}{}", Quoted(bound)),
         }
     }
 }

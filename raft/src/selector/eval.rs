@@ -105,6 +105,7 @@ fn holds(test: &Test, value: Option<&str>) -> bool {
         Test::In(expected) => value.is_some_and(|value| expected.iter().any(|item| **item == *value)),
         Test::NotIn(expected) => value.is_none_or(|value| expected.iter().all(|item| **item != *value)),
         Test::Like(pattern) => value.is_some_and(|value| matches_glob(pattern, value)),
+        Test::Version(relation, bound) => value.is_some_and(|value| relation.holds(value, bound)),
     }
 }
 

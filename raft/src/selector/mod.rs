@@ -7,6 +7,7 @@ mod ast;
 mod eval;
 mod parse;
 mod reserved;
+mod version;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ pub(crate) use eval::value;
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
 pub use reserved::ReservedKey;
 use serde::{Deserialize, Serialize};
+pub use version::Relation;
 
 use crate::records::AgentRecord;
 
@@ -35,9 +37,10 @@ pub struct Selector {
 impl Selector {
     /// Parses a selector.
     ///
-    /// Comparisons are `key`, `a=b`, `a!=b`, `a in (x, y)`, `a notin (x, y)` and `a =~ glob*`. They are combined with
-    /// `&&` or `,`, `||`, `!` and parentheses, as in `env in (prod,staging), !legacy, team=core`. `*` selects all
-    /// agents. A quoted key always refers to the label with exactly that name.
+    /// Comparisons are `key`, `a=b`, `a!=b`, `a in (x, y)`, `a notin (x, y)`, `a =~ glob*` and, for versions, `a<1.2`
+    /// with `<`, `<=`, `>` or `>=`. They are combined with `&&` or `,`, `||`, `!` and parentheses, as in
+    /// `env in (prod,staging), !legacy, team=core`. `*` selects all agents.
+    /// A quoted key always refers to the label with exactly that name.
     ///
     /// # Errors
     /// If the text is not a selector. The error contains the byte offset and the reason.

@@ -13,6 +13,7 @@ use winnow::stream::{LocatingSlice, Location};
 use winnow::token::{any, none_of, take_while};
 
 use super::ast::{DEPTH_MAX, Expr, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term, Test, VALUES_MAX};
+use super::version::{Relation, is_version};
 
 /// The maximum length of a selector's text.
 pub const SOURCE_BYTES_MAX: usize = 4096;
@@ -42,6 +43,7 @@ enum Lexeme {
     Is,
     IsNot,
     Like,
+    Relation(Relation),
 }
 
 pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
@@ -87,6 +89,7 @@ fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
         "!".value(Lexeme::Not),
         "=~".value(Lexeme::Like),
         alt(("==", "=")).value(Lexeme::Is),
+        alt(("<=", "<", ">=", ">")).verify_map(|sign: &str| sign.parse().ok()).map(Lexeme::Relation),
         alt((quoted('"'), quoted('\''))).map(Lexeme::Quoted),
         take_while(1.., is_word_char).map(|word: &str| Lexeme::Word(word.to_owned())),
     ))
@@ -270,10 +273,11 @@ impl ExprParser {
             return Ok(Test::Like(pattern));
         }
         match self.peek() {
+            Some(&Lexeme::Relation(relation)) => self.bound().map(|bound| Test::Version(relation, bound)),
             Some(Lexeme::Word(word)) if word == "in" => self.list().map(Test::In),
             Some(Lexeme::Word(word)) if word == "notin" => self.list().map(Test::NotIn),
             Some(Lexeme::Word(_) | Lexeme::Quoted(_)) => {
-                fail(self.offset(), "expected `=`, `!=`, `=~`, `in` or `notin` after the key")
+                fail(self.offset(), "expected `=`, `!=`, `=~`, `<`, `<=`, `>`, `>=`, `in` or `notin` after the key")
             }
             _ => Ok(Test::Exists),
         }
@@ -286,6 +290,16 @@ impl ExprParser {
         };
         self.position += 1;
         Ok(value)
+    }
+
+    /// Parses `<1.2`, starting with the sign.
+    fn bound(&mut self) -> Result<Arc<str>, SelectorError> {
+        self.position += 1;
+        let offset = self.offset();
+        match self.value() {
+            Ok(bound) if is_version(&bound) => Ok(bound),
+            _ => fail(offset, "expected a version, such as `0.160` or `1.2.3-rc.1`"),
+        }
     }
 
     /// Parses `in (a, b)`, starting with the word before the parenthesis.

@@ -95,6 +95,51 @@ fn comparisons_match_as_documented() {
 }
 
 #[test]
+fn versions_are_ordered_as_semantic_versions() {
+    let ascending = [
+        "0.9.0",
+        "v0.99.0",
+        "0.100.0-2",
+        "0.100.0-alpha",
+        "0.100.0-rc.2",
+        "0.100.0-rc.10",
+        "0.100.0-rc.10.1",
+        "0.100.0+build-7",
+        "0.100.0.1",
+        "0.100.1",
+        "1.0.0",
+    ];
+    for (left, version) in ascending.iter().enumerate() {
+        let agent = agent(&[("v", version)], &[]);
+        for (right, bound) in ascending.iter().enumerate() {
+            let found = ["<", "<=", ">", ">="].map(|sign| selects(&format!("v{sign}{bound}"), &agent));
+            assert_eq!(found, [left < right, left <= right, left > right, left >= right], "{version} and {bound}");
+        }
+    }
+}
+
+#[test]
+fn a_short_bound_stands_for_every_version_that_begins_with_it() {
+    for version in ["0.160", "0.160.0-rc.1", "0.160.0", "v0.160.7"] {
+        let agent = agent(&[("v", version)], &[]);
+        assert!(selects("v>=0.160, v <= v0.160, v>0.159, v<0.161, v<1, v<=0, v>='0'", &agent), "{version}");
+        assert!(!selects("v<0.160 || v>0.160 || v>0", &agent), "{version}");
+    }
+    assert!(selects("v>=2.4.0, v<=2.4.0, agent_version<0.160", &agent(&[("v", "2.4")], &[])));
+}
+
+#[test]
+fn a_value_that_is_no_version_is_neither_older_nor_newer() {
+    let too_long = format!("1.0.0-{}", "a".repeat(128));
+    for value in ["", "latest", "v", "1.", "1.x", "1.2.3.4.5", "1.0.0-", "-1", "+1", "18446744073709551616", &too_long]
+    {
+        let agent = agent(&[("v", value)], &[]);
+        assert!(!selects("v<5 || v>=5 || absent<5 || absent>=5", &agent), "{value}");
+        assert!(selects("!(v>=5)", &agent), "{value}");
+    }
+}
+
+#[test]
 fn a_server_label_hides_a_reported_one() {
     let agent = agent(&[("env", "prod"), ("zone", "a")], &[("env", "dev")]);
     assert!(selects("env=dev", &agent));
@@ -232,6 +277,10 @@ fn errors_contain_the_offset() {
         ("env prod", 4, "after the key"),
         ("env=prod)", 8, "closes nothing"),
         ("(env=prod", 9, "`)`"),
+        ("v<latest", 2, "a version"),
+        ("v >= 0.1*", 5, "a version"),
+        ("v<", 2, "a version"),
+        ("v=>1", 2, "a value"),
         ("env in prod", 7, "`(`"),
         ("env in (a b)", 10, "`)`"),
         ("env=\"prod", 4, "never closed"),
@@ -287,7 +336,8 @@ fn term() -> impl Strategy<Value = String> {
     ];
     let value = prop_oneof![word(), Just("\"a \\\" b\"".to_owned())];
     let values = prop::collection::vec(value.clone(), 1..4).prop_map(|v| v.join(","));
-    (key, value, values, 0..8).prop_map(|(key, value, values, kind)| match kind {
+    let bound = "[<>]=?v?[0-9]{1,3}(\\.[0-9]){0,3}(-rc\\.1)?";
+    (key, value, values, bound, 0..9).prop_map(|(key, value, values, bound, kind)| match kind {
         0 => key,
         1 => format!("{key}={value}"),
         2 => format!("{key}!={value}"),
@@ -295,6 +345,7 @@ fn term() -> impl Strategy<Value = String> {
         4 => format!("{key} notin ({values})"),
         5 => format!("{key} =~ {value}"),
         6 => "*".to_owned(),
+        7 => format!("{key}{bound}"),
         _ => format!("!{key}"),
     })
 }
@@ -343,7 +394,7 @@ proptest! {
     }
 
     #[test]
-    fn random_symbols_parse_or_fail_at_a_valid_offset(text in "[a-c!=~&|(),*?\"' in]{0,60}") {
+    fn random_symbols_parse_or_fail_at_a_valid_offset(text in "[a-c1<>!=~&|(),*?\"' in]{0,60}") {
         match Selector::parse(&text) {
             Ok(selector) => {
                 let decoded = Expr::try_from(encode(selector.expr()));
@@ -384,6 +435,7 @@ fn encoded_trees_that_the_parser_cannot_produce_are_rejected() {
         vec![everyone(), everyone()],
         vec![term(Test::In(vec![]))],
         vec![term(Test::Like("b".repeat(PATTERN_BYTES_MAX + 1).into()))],
+        vec![term(Test::Version(Relation::Below, "latest".into()))],
         deep.collect(),
         [EncodedNode::And(100)].into_iter().chain(std::iter::repeat_n(everyone(), 100)).collect(),
     ] {

@@ -23,8 +23,8 @@ const RECORDS_PER_YIELD: usize = 64;
 ///
 /// # Errors
 ///
-/// Returns 403 if a viewer names a sensitive label, or matches a pattern against a key whose value
-/// is redacted for any agent. Returns 422 if a viewer's selector is invalid.
+/// Returns 403 if a viewer names a sensitive label, or compares a key whose value is redacted for any
+/// agent with a pattern or a version. Returns 422 if a viewer's selector is invalid.
 pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role, pointer: &str) -> Result<(), Problem> {
     authorize_selector(selector, role)?;
     let Some(text) = selector.filter(|_| role == Role::Viewer) else {
@@ -42,7 +42,7 @@ pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role,
             return Ok(());
         };
         if records.iter().any(|record| keys.iter().any(|key| is_redacted(record, key))) {
-            let detail = "matching a pattern against redacted values requires the operator role";
+            let detail = "comparing redacted values with a pattern or a version requires the operator role";
             return Err(Problem::at(Code::Forbidden, pointer, detail));
         }
         after = Some(last.uid);
@@ -87,10 +87,10 @@ pub(crate) fn stage_selectors<'a>(stages: &'a [NewStage], pointer: &str) -> Vec<
     selectors.map(|(index, text)| (format!("{pointer}/stages/{index}/selector"), text)).collect()
 }
 
-/// Returns the keys that an expression compares with `=~`.
+/// Returns the keys that an expression compares with `=~` or by version. Both let a caller close in on a value.
 fn pattern_keys(expr: &Expr) -> Vec<&Key> {
     match expr {
-        Expr::Term(Term { key, test: Test::Like(_) }) => vec![key],
+        Expr::Term(Term { key, test: Test::Like(_) | Test::Version(..) }) => vec![key],
         Expr::Everyone | Expr::Term(_) => Vec::new(),
         Expr::Not(child) => pattern_keys(child),
         Expr::And(children) | Expr::Or(children) => children.iter().flat_map(pattern_keys).collect(),

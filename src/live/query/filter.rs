@@ -187,7 +187,7 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
 /// Returns the literal values of a comparison.
 fn values(test: &Test) -> &[Arc<str>] {
     match test {
-        Test::Exists | Test::Like(_) => &[],
+        Test::Exists | Test::Like(_) | Test::Version(..) => &[],
         Test::Is(value) | Test::IsNot(value) => slice::from_ref(value),
         Test::In(values) | Test::NotIn(values) => values,
     }
@@ -197,6 +197,9 @@ fn values(test: &Test) -> &[Arc<str>] {
 /// for a restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     let allowed: Vec<&str> = match key.reserved() {
+        Some(_) if matches!(test, Test::Version(..)) => {
+            return Err(format!("`{key}` is not a version; the version of an agent's software is `agent_version`"));
+        }
         Some(ReservedKey::State) => {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
@@ -218,7 +221,7 @@ fn lowercase_text_values(expr: &mut Expr) {
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {
-            Test::Exists | Test::Like(_) => {}
+            Test::Exists | Test::Like(_) | Test::Version(..) => {}
             Test::Is(value) | Test::IsNot(value) => lower(value),
             Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),
         },

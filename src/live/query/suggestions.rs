@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ampora_raft::records::Role;
-use ampora_raft::selector::Key;
+use ampora_raft::selector::{Key, Relation};
 use ampora_rest::agents::Suggestion;
 use ampora_view::redact;
 
@@ -27,9 +27,20 @@ const BUILT_IN_KEYS: [&str; 7] = ["state", "config", "group", "configuration", "
 /// Keys that always count as identifying, even with fewer than [`IDENTIFYING_VALUES_MIN`] values.
 const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"];
 
-/// Suggests completions for `text`, which is a partial key, a partial value, or `KEY=` followed by a partial value.
+/// Suggests completions for `text`, which is a partial key, a partial value, or a key and an operator followed by a
+/// partial value.
 pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
     let agents = index.agents(None).map(|agent| &**agent).filter(|agent| filter.matches(agent));
+    if let Some((key, relation, part)) = split_at_relation(text) {
+        let column = Column::named(key);
+        let mut histogram = Histogram::new();
+        for value in agents.filter_map(|agent| column.value(agent, filter.role)) {
+            count_value(&mut histogram, value);
+        }
+        // A key that reached `VALUES_MAX` has incomplete counts, and the keys of filters have no versions.
+        let is_comparable = histogram.len() < VALUES_MAX && matches!(column, Column::Attribute(_));
+        return if is_comparable { version_bounds(key, relation, &histogram, part) } else { Vec::new() };
+    }
     if let Some((key, part)) = text.split_once('=') {
         let key = key.trim_end_matches('!').trim();
         let (column, part) = (Column::named(key), part.trim_matches([' ', '"', '=', '~']).to_lowercase());
@@ -55,6 +66,28 @@ pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Sugg
     let mut items = most_frequent_values(&keys, &part);
     items.extend(matching_keys.into_iter().take(ITEMS_MAX).map(|(key, values)| Suggestion::Key { key, values }));
     items
+}
+
+/// Splits a text such as `agent_version<=0.1` into the key, the relation and the partial bound.
+fn split_at_relation(text: &str) -> Option<(&str, Relation, &str)> {
+    let (key, rest) = text.split_at(text.find(['<', '>', '='])?);
+    let part = rest.trim_start_matches(['<', '>', '=']);
+    Some((key.trim(), rest.strip_suffix(part)?.parse().ok()?, part.trim_matches([' ', '"'])))
+}
+
+/// Suggests the most frequent versions that contain `part` as bounds, each with the number of agents that the
+/// comparison matches. Omits comparisons that match no agent.
+#[expect(clippy::disallowed_methods, reason = "the bounds are sorted afterwards")]
+fn version_bounds(key: &str, relation: Relation, versions: &Histogram<'_>, part: &str) -> Vec<Suggestion> {
+    let mut bounds: Vec<_> = versions.iter().filter(|(version, _)| version.contains(part)).collect();
+    bounds.sort_unstable_by_key(|(version, count)| (Reverse(**count), *version));
+    let suggestions = bounds.into_iter().filter_map(|(bound, _)| {
+        let matching = versions.iter().filter(|(version, _)| relation.holds(version, bound));
+        let count: usize = matching.map(|(_, count)| count).sum();
+        let (key, operator, value) = (key.to_owned(), Some(relation.to_string()), bound.to_string());
+        (count > 0).then_some(Suggestion::Value { key, operator, value, count })
+    });
+    suggestions.take(ITEMS_MAX).collect()
 }
 
 /// Counts the values of all keys that the role may use in a filter.
@@ -117,6 +150,7 @@ fn most_frequent_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Sug
     found.sort_unstable();
     let found = found.into_iter().map(|(Reverse(count), value, key)| Suggestion::Value {
         key: key.clone(),
+        operator: None,
         value: value.to_string(),
         count,
     });

@@ -195,7 +195,8 @@ pub struct SuggestionsQuery {
     /// The finished part of the filter. Only matching agents are considered.
     #[param(format = "ampora-selector", max_length = 4096, example = "env=prod")]
     pub filter: Option<String>,
-    /// The text being typed: part of a key, part of a value, or `KEY=` followed by part of a value.
+    /// The text being typed: part of a key, part of a value, or `KEY=` followed by part of a value. After `KEY<`, `<=`,
+    /// `>` or `>=`, the values are versions.
     #[param(example = "region=eu")]
     pub text: Option<String>,
 }
@@ -216,7 +217,15 @@ pub struct SuggestionList {
 #[serde(untagged)]
 pub enum Suggestion {
     /// A comparison, and the number of agents that it matches.
-    Value { key: String, value: String, count: usize },
+    Value {
+        key: String,
+        /// `<`, `<=`, `>` or `>=` if the comparison is one of versions. Omitted for `=`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        operator: Option<String>,
+        value: String,
+        count: usize,
+    },
     /// A key, and the number of its different values, counted up to 1000.
     Key { key: String, values: usize },
 }

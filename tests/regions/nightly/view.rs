@@ -120,6 +120,11 @@ fn check_lists_are_merged(us: &Cluster) {
     assert_eq!(first.total, Some(5));
     let other = list_rows().in_region("eu").after(&first.r#continue.unwrap());
     assert_refused(try_read(us, &other), Code::ContinueInvalid, "other filters");
+    let by_version = |filter: &str| {
+        let query = AgentListQuery { filter: Some(filter.to_owned()), ..AgentListQuery::default() };
+        read(us, &list_agents().query(&query).in_region("*")).items.len()
+    };
+    assert_eq!((by_version("agent_version>=1000"), by_version("!(agent_version>=1000)")), (0, 5));
     let invalid = AgentListQuery { filter: Some("(".to_owned()), ..AgentListQuery::default() };
     assert_refused(try_read(us, &list_agents().query(&invalid).in_region("eu")), Code::InvalidSelector, "eu: ");
 }

@@ -155,7 +155,7 @@ impl SearchPlan {
                     values.iter().map(|value| hash_of(value).map(SearchPlan::One)).collect();
                 plans.map(SearchPlan::Any)
             }
-            Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => None,
+            Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) | Test::Version(..) => None,
         }
     }
 

@@ -98,7 +98,7 @@ fn alternatives(expr: &Expr) -> Vec<RequiredValues<'_>> {
             let values = match &term.test {
                 Test::Is(value) => std::slice::from_ref(value),
                 Test::In(values) => values,
-                Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => {
+                Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) | Test::Version(..) => {
                     return unconstrained();
                 }
             };

@@ -144,6 +144,32 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
 }
 
 #[tokio::test]
+async fn versions_are_compared_in_filters_groups_and_suggestions() {
+    let app = TestApp::new();
+    for (number, version) in (1..).zip(["0.99.0", "v0.149.0", "0.164.0", "0.164.0", "latest"]) {
+        let description = Description { name: "a".into(), agent_version: version.into(), ..Description::default() };
+        let update = AgentUpdate { description: Some(Arc::new(description)), ..AgentUpdate::default() };
+        app.report(app.add_agent(number, &[]), update);
+    }
+    app.set_group("new", json!({"selector": "agent_version>=0.160"})).await;
+    for (filter, expected) in [("agent_version<0.160", [1, 2]), ("group=new", [3, 4])] {
+        assert_eq!(app.list_agents(&format!("filter={}", encoded(filter))).await, expected, "{filter}");
+    }
+    for filter in ["agent_version<latest", "state<1", "text>1"] {
+        app.get(&format!("/agents?filter={}", encoded(filter))).await.problem(422, "invalid_selector");
+    }
+    let bound = |sign, value, count| json!({"key": "agent_version", "operator": sign, "value": value, "count": count});
+    for (text, expected) in [
+        ("agent_version<", json!([bound("<", "0.164.0", 2), bound("<", "v0.149.0", 1)])),
+        ("agent_version >= 0.14", json!([bound(">=", "v0.149.0", 3)])),
+        ("rollout<", json!([])),
+    ] {
+        let path = format!("/agents/suggestions?text={}", encoded(text));
+        assert_eq!(app.get(&path).await.ok(200)["items"], expected, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn keys_with_unique_values_are_suggested_only_when_typed() {
     let app = TestApp::new();
     for number in 1..=6 {
