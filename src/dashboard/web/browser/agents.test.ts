@@ -36,6 +36,16 @@ it('a filter is typed by keyboard, and its link shows a colleague the same agent
   expect(await colleague.locator('tbody a').allTextContents()).toEqual([1, 2, 3, 4, 5].map((n) => `web-0${n}`))
 })
 
+it('a version on the overview links to its agents, and a comparison of versions is completed', async () => {
+  const page = await openAgents('')
+  await page.getByRole('combobox', { name: 'Filter agents' }).fill('agent_version>=')
+  await page.getByRole('option').first().filter({ hasText: '>=' }).click()
+  await page.getByRole('button', { name: /^Remove agent_version>=/ }).waitFor()
+  await open(page, '/')
+  await page.locator('section', { hasText: 'Collector versions' }).getByRole('link').first().click()
+  await page.getByRole('button', { name: /^Remove agent_version=/ }).waitFor()
+})
+
 it('rows are updated in place, even when they stop matching, and tabs share one stream', async () => {
   const page = await openAgents('env=lab')
   await open(await page.context().newPage(), '/groups')

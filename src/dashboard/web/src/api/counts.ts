@@ -1,5 +1,5 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import { is, printFilter, type Term } from '~/filter/terms'
+import { is, printFilter, type Operator, type Term } from '~/filter/terms'
 import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
@@ -41,6 +41,14 @@ export const matchingMembersQuery = (group: string, selector: string) =>
     ...BY_EVENTS,
   })
 
+/** All agents by the version of their software. */
+export const versionCountsQuery = queryOptions({
+  queryKey: ['agents', 'counts', { by: 'agent_version' }],
+  queryFn: ({ signal }) =>
+    unwrap(api.GET('/api/v1/agents/counts', { params: { query: { by: 'agent_version' } }, signal })),
+  ...BY_EVENTS,
+})
+
 /** A complete term to add or, if `term` is missing, a key that still needs a value. */
 export interface Suggestion {
   key: string
@@ -57,7 +65,11 @@ export const suggestionsQuery = (filter: string, text: string) =>
       const { items } = await unwrap(api.GET('/api/v1/agents/suggestions', { params: { query }, signal }))
       return items.map((item) =>
         'value' in item
-          ? { key: item.key, term: is(item.key, item.value), count: item.count }
+          ? {
+              key: item.key,
+              term: { ...is(item.key, item.value), operator: (item.operator ?? '=') as Operator },
+              count: item.count,
+            }
           : { key: item.key, count: item.values },
       )
     },

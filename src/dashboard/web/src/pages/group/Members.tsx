@@ -5,6 +5,7 @@ import type { Group } from '~/api/types'
 import { STATES } from '~/domain/agent-state'
 import { agents, count } from '~/domain/format'
 import { takenText } from '~/domain/group'
+import { commonVersions } from '~/domain/software'
 import { is, printFilter } from '~/filter/terms'
 import { Breakdown } from '~/fleet/Breakdown'
 import { Loaded } from '~/ui/Loaded'
@@ -13,14 +14,9 @@ import classes from './GroupPage.module.css'
 const VERSIONS_SHOWN = 2
 
 /** Names the most common versions of the agents' software. */
-function softwareText(counts: Record<string, number> = {}) {
-  const versions = Object.entries(counts)
-    .filter(([version]) => version)
-    .sort(([, a], [, b]) => b - a)
-  const named = versions
-    .slice(0, VERSIONS_SHOWN)
-    .map(([version, number], index) => `${count(number)} on ${index ? '' : 'collector '}${version}`)
-  const others = versions.slice(VERSIONS_SHOWN).reduce((sum, [, number]) => sum + number, 0)
+function softwareText(counts?: Record<string, number>) {
+  const { common, others } = commonVersions(counts, VERSIONS_SHOWN)
+  const named = common.map((it, index) => `${count(it.agents)} on ${index ? '' : 'collector '}${it.version}`)
   return [...named, ...(others ? [`${count(others)} on others`] : [])].join(', ')
 }
 
