@@ -124,10 +124,12 @@ pub enum CheckCommand {
     /// Check a collector configuration and show its errors and pipelines
     #[command(after_help = "\
 Works offline. With --group, it asks a node which components the agents of that group lack.
+With --with, it shows what breaks if the agents are upgraded to that collector.
 
 Examples:
   ampora check collector collector.yaml
-  ampora check collector base.yaml site.yaml --group prod")]
+  ampora check collector base.yaml site.yaml --group prod
+  ampora check collector --with ./otelcol-contrib --all-groups")]
     Collector(CollectorArgs),
     /// Show how far a running cluster is from each limit; fails above 80 %
     Capacity(ConnectionArgs),

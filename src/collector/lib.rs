@@ -16,6 +16,7 @@ pub mod secrets;
 pub mod synopsis;
 pub mod template;
 mod tree;
+pub mod trial;
 pub mod variables;
 pub mod yaml;
 

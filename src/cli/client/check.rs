@@ -1,5 +1,9 @@
 //! `ampora check collector`: shows the errors and pipelines of a collector configuration. The command connects to a
-//! node only if `--group` is given.
+//! node only if `--group` or `--all-groups` is given.
+
+mod in_use;
+mod program;
+mod trials;
 
 use std::path::PathBuf;
 
@@ -20,6 +24,7 @@ use super::args::parse_name;
 use super::cells::{cell, optional};
 use super::configs::upload::read;
 use super::error::ClientError;
+use super::groups::variables::parse_variable;
 use super::http::Client;
 use super::output::{Output, Renderers};
 use super::text::{agents_text, counted, escape};
@@ -31,11 +36,20 @@ use crate::{CliError, ProcessContext, print};
 #[derive(Debug, Args)]
 pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(value_name = "FILE", required_unless_present = "with")]
     files: Vec<PathBuf>,
-    /// Also report components that connected agents of this group lack
+    /// Also report components that connected agents of this group lack; with --with, check its files
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
+    /// Run `validate` of this collector, and show the lines that it refuses
+    #[arg(long, value_name = "BINARY")]
+    with: Option<PathBuf>,
+    /// With --with: check what every group runs
+    #[arg(long, requires = "with", conflicts_with_all = ["group", "files"])]
+    all_groups: bool,
+    /// With --with: a variable that the agents' hosts have; may be repeated
+    #[arg(long = "env", value_name = "NAME=VALUE", requires = "with", value_parser = parse_variable)]
+    environment: Vec<(String, String)>,
     /// Connection options.
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -69,15 +83,19 @@ impl InputFile {
 /// # Errors
 /// Fails if a file cannot be read, the request fails, or the files have errors.
 pub(crate) fn check_collector(
-    args: CollectorArgs,
+    mut args: CollectorArgs,
     leading_args: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
+    args.connection = args.connection.or(leading_args);
+    if let Some(path) = args.with.take() {
+        return trials::run(path, args, process);
+    }
     let files = read_files(&args.files)?;
-    let connection = args.connection.or(leading_args);
+    let connection = args.connection;
     let output = output_settings(&connection, process);
     let report = match &args.group {
-        None => check_locally(&files)?.into(),
+        None => check_files(&to_files(&files)?).report.into(),
         Some(group) => {
             let client = Client::new(connect::find(connection, process)?)?;
             let runtime = build_runtime()?;
@@ -114,15 +132,13 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
     files.collect()
 }
 
-fn check_locally(files: &[InputFile]) -> Result<CheckedConfiguration, ClientError> {
+fn to_files(files: &[InputFile]) -> Result<Files, ClientError> {
     let files = files.iter().map(|file| File {
         name: file.name.clone(),
         content_type: "text/yaml".to_owned(),
         body: Bytes::from(file.text.clone()),
     });
-    let files = Files::new(files.collect());
-    let files = files.map_err(|error| ClientError::Usage(error.to_string()))?;
-    Ok(check_files(&files).report)
+    Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))
 }
 
 async fn check_on_node(
@@ -232,7 +248,7 @@ mod tests {
     fn output_for(source: &str) -> String {
         let files =
             [InputFile { path: "conf/collector.yaml".to_owned(), name: String::new(), text: source.to_owned() }];
-        report_text(&check_locally(&files).unwrap(), &files)
+        report_text(&check_files(&to_files(&files).unwrap()).report, &files)
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub(super) mod upload;
 use std::path::PathBuf;
 
 use ampora_collector::files::holds_for_part;
+use ampora_proto::config::{File, Files};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rest::configurations::{
     CREATE_VERSION, Configuration, ConfigurationList, CreatedVersion, DELETE_CONFIGURATION, FileWithBody,
@@ -21,6 +22,7 @@ use self::upload::Content;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::cells::{age, cell, optional, short_hash, unless_empty};
 use super::error::ClientError;
+use super::http::Client;
 use super::output::Renderers;
 use super::table::Table;
 use super::text::{RenderOptions, card, counted, escape_lines};
@@ -203,6 +205,19 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
                 .into())
         }
     }
+}
+
+/// Fetches the files of a version without redaction.
+pub(super) async fn raw_files(client: &Client, name: &str, version: u32) -> Result<Files, ClientError> {
+    let raw = VersionQuery { raw: Some(true), hash: None };
+    let call = SHOW_VERSION.at([name, &version.to_string()]).query(&raw);
+    let files = client.call(call).await?.body.files;
+    let files = files.iter().map(|file| File {
+        name: file.name.clone(),
+        content_type: file.content_type.clone(),
+        body: file_bytes(file).into(),
+    });
+    Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))
 }
 
 /// Returns the content of a file, decoding base64 if it is binary.

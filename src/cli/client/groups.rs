@@ -3,7 +3,7 @@
 mod actions;
 mod empty;
 pub(super) mod parts;
-mod variables;
+pub(super) mod variables;
 
 use std::path::PathBuf;
 use std::sync::Arc;

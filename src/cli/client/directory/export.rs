@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ampora_collector::secrets::plain_secret_variables;
-use ampora_proto::config::{File, Files};
 use ampora_rest::configurations::{FileWithBody, LIST_CONFIGURATIONS, SHOW_VERSION, VersionQuery};
 use ampora_rest::groups::{Group, LIST_GROUPS};
 use ampora_view::redact::{self, Certainty};
@@ -21,7 +20,7 @@ use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_ST
 use super::{error_at, invalid, parse_directory};
 use crate::CliError;
 use crate::args::ConnectionArgs;
-use crate::client::configs::{file_bytes, upload};
+use crate::client::configs::{file_bytes, raw_files, upload};
 use crate::client::error::ClientError;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::counted;
@@ -118,16 +117,9 @@ async fn secret_variables(context: &CommandContext, group: &Group) -> Result<BTr
     let parts = group.parts.iter().filter_map(|part| Some((part.name.as_str(), part.version?)));
     let versions: BTreeSet<_> = own.chain(parts).filter(|_| !group.variables.is_empty()).collect();
     // Redaction would hide references such as that in `password: a${ampora:b}`.
-    let (raw, mut names) = (VersionQuery { raw: Some(true), hash: None }, BTreeSet::new());
+    let mut names = BTreeSet::new();
     for (name, number) in versions {
-        let files = context.client.call(SHOW_VERSION.at([name, &number.to_string()]).query(&raw)).await?.body.files;
-        let files = files.iter().map(|file| File {
-            name: file.name.clone(),
-            content_type: file.content_type.clone(),
-            body: file_bytes(file).into(),
-        });
-        let files = Files::new(files.collect()).map_err(|error| ClientError::Usage(error.to_string()))?;
-        names.extend(plain_secret_variables(&files, &group.variables));
+        names.extend(plain_secret_variables(&raw_files(&context.client, name, number).await?, &group.variables));
     }
     Ok(names)
 }

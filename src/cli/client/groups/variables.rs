@@ -16,7 +16,8 @@ pub(super) struct VariableArgs {
     unset_var: Vec<String>,
 }
 
-fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
+/// Parses a `NAME=VALUE` argument.
+pub(in crate::client) fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

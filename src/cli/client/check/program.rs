@@ -1,0 +1,88 @@
+//! Runs the collector that `check collector --with` names.
+//!
+//! A configuration holds the values of variables, so it goes through a pipe and is never written to a file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::Command;
+
+use crate::{CliError, ProcessContext};
+
+/// The time limit of one run.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum size of each output of a run.
+const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
+/// The variables that the program inherits, so that it can be a script. Others may hold credentials.
+const INHERITED: [&str; 2] = ["HOME", "PATH"];
+
+/// The program of a collector.
+pub(super) struct Program {
+    path: PathBuf,
+    environment: BTreeMap<String, String>,
+}
+
+/// The result of a run.
+struct Run {
+    is_success: bool,
+    stdout: String,
+    stderr: String,
+}
+
+impl Program {
+    /// `given` has the environment variables that the operator has set for the collector.
+    pub(super) fn new(path: PathBuf, given: Vec<(String, String)>, process: &ProcessContext) -> Self {
+        let inherited = process.environment.clone().into_iter().filter(|(name, _)| INHERITED.contains(&name.as_str()));
+        Self { path, environment: inherited.chain(given).collect() }
+    }
+
+    /// Returns the name and version of the collector, such as `otelcol version 0.164.0`.
+    ///
+    /// # Errors
+    /// Fails if the program does not answer like a collector. Another program might accept every configuration.
+    pub(super) async fn version(&self) -> Result<String, CliError> {
+        let run = self.run(&["--version"], "").await?;
+        let is_version = |line: &&str| run.is_success && line.split(' ').nth(1) == Some("version");
+        run.stdout.lines().find(is_version).map(str::to_owned).ok_or_else(|| {
+            CliError::Failed(format!("{} is not a collector: --version prints no version", self.path.display()))
+        })
+    }
+
+    /// Returns the error output of `validate`, or `None` if the collector accepts the document.
+    pub(super) async fn validate(&self, document: &str) -> Result<Option<String>, CliError> {
+        let run = self.run(&["validate", "--config=file:/dev/stdin"], document).await?;
+        Ok((!run.is_success).then_some(run.stderr))
+    }
+
+    async fn run(&self, arguments: &[&str], input: &str) -> Result<Run, CliError> {
+        let run = tokio::time::timeout(TIMEOUT, self.exchange(arguments, input)).await;
+        let run = run.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        run.map_err(|error| CliError::Failed(format!("cannot run {}: {error}", self.path.display())))
+    }
+
+    async fn exchange(&self, arguments: &[&str], input: &str) -> io::Result<Run> {
+        let mut command = Command::new(&self.path);
+        command.args(arguments).env_clear().envs(&self.environment).kill_on_drop(true);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let stdin = child.stdin.take();
+        let write = async {
+            let Some(mut stdin) = stdin else { return };
+            // A program that exits without reading explains that in its output.
+            drop(stdin.write_all(input.as_bytes()).await);
+        };
+        let ((), stdout, stderr) = tokio::join!(write, read_text(child.stdout.take()), read_text(child.stderr.take()));
+        Ok(Run { is_success: child.wait().await?.success(), stdout: stdout?, stderr: stderr? })
+    }
+}
+
+async fn read_text(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe {
+        pipe.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await?;
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
