@@ -138,8 +138,12 @@ impl Supervisor {
 
     /// Starts a supervisor with these settings.
     pub(crate) fn with(dir: &Path, settings: &Settings) -> Self {
+        Self::with_collector(dir, &settings.collector_version.build("collector").join("otelcol-quiet"), settings)
+    }
+
+    /// Like [`Self::with`], for the collector at this path.
+    pub(crate) fn with_collector(dir: &Path, collector: &Path, settings: &Settings) -> Self {
         let Settings { collector_version, server, apply_timeout, agent } = settings;
-        let collector = collector_version.build("collector").join("otelcol-quiet");
         let agent: String = agent.iter().map(|line| format!("  {line}\n")).collect();
         let text = format!(
             "server:

@@ -34,4 +34,5 @@ mod restarts;
 mod schemathesis;
 mod secure;
 mod testbed;
+mod upgrades;
 mod yaml;
