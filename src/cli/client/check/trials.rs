@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ampora_collector::check::Unchecked;
+use ampora_collector::files::check_files;
 use ampora_collector::trial::Trial;
 use ampora_collector::yaml;
 use ampora_rest::checks::{Finding, Severity};
@@ -20,12 +21,15 @@ use crate::client::text::{counted, escape, table};
 use crate::client::{build_runtime, output_settings, with_node};
 use crate::{CliError, ProcessContext};
 
+/// The rule of the check for a file that a collector's parser refuses.
+const INVALID_YAML: &str = "invalid_yaml";
+
 /// The answer of a collector to a set of files, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Verdict {
     Accepted,
-    /// The files are not a configuration that a collector can read.
+    /// The files are not a collector's configuration.
     Skipped,
     /// Every complaint may be due to a value or a file that only the agent's host has.
     Undecided,
@@ -127,7 +131,10 @@ impl Trials {
 
     /// Tries one set of files.
     async fn add(&mut self, group: Option<&str>, files: &FilesInUse, sources: Vec<InputFile>) -> Result<(), CliError> {
-        let (mut verdict, mut findings) = (Verdict::Accepted, Vec::new());
+        // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
+        let mut findings = check_files(&files.written).report.findings;
+        findings.retain(|finding| finding.rule == INVALID_YAML);
+        let mut verdict = Verdict::Accepted;
         for trial in Trial::all(&files.rendered, &self.environment) {
             let Some(mut trial) = trial else {
                 verdict = Verdict::Skipped;
@@ -168,13 +175,14 @@ fn report_text(report: &Report) -> String {
     for item in report.items.iter().filter(|item| !item.findings.is_empty()) {
         text.extend(item.group.iter().map(|group| format!("group {}:\n", cell(group))));
         for finding in &item.findings {
-            text.push_str(&finding_text(finding, if finding.path.is_empty() { &[] } else { &item.sources }));
+            let has_line = !finding.path.is_empty() || finding.rule == INVALID_YAML;
+            text.push_str(&finding_text(finding, if has_line { &item.sources } else { &[] }));
         }
     }
     let rows = report.items.iter().map(|item| {
         let result = match item.verdict {
             Verdict::Accepted => "accepted",
-            Verdict::Skipped => "skipped: not readable as a collector's configuration",
+            Verdict::Skipped => "skipped: not a collector's configuration",
             Verdict::Undecided => "undecided: depends on the host",
             Verdict::Refused => "refused",
         };
