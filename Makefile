@@ -1,6 +1,6 @@
 # `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them. See docs/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
@@ -144,6 +144,13 @@ nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),colle
 collector-files:
 	AMPORA_COLLECTOR_FILES="$(or $(COLLECTOR_FILES),$(error set COLLECTOR_FILES to a folder))" \
 		cargo test --workspace --locked --test system -- interop::collector_files::errors --nocapture
+
+# Derives the table of the settings of components. For a new release, change the versions, and read the difference.
+CORE_VERSION ?= v0.164.0
+CONTRIB_VERSION ?= v0.164.1
+CONTRIB_STABLE_VERSION ?= v1.3.1
+collector-settings:
+	cd src/collector/settings/derive && GOWORK=off go run . $(CORE_VERSION) $(CONTRIB_VERSION) $(CONTRIB_STABLE_VERSION) ../table.json
 
 # Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
 # needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/capacity.md.

@@ -13,6 +13,7 @@ pub mod parts;
 pub mod reception;
 mod references;
 pub mod secrets;
+pub mod settings;
 pub mod synopsis;
 pub mod template;
 mod tree;

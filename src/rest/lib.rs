@@ -45,6 +45,7 @@ pub mod regions;
 pub mod rollout_plans;
 pub mod rollouts;
 pub mod session;
+pub mod settings;
 pub mod snapshots;
 pub mod summary;
 pub mod tokens;
