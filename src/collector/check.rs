@@ -6,6 +6,7 @@
 //! A finding is an error only if a collector would refuse to start with the configuration. The value of a reference
 //! such as `${env:NAME}` is not known, so whatever depends on it is accepted.
 
+mod advice;
 mod connectors;
 mod exposure;
 mod extensions;
@@ -16,6 +17,7 @@ mod pipelines;
 mod plain_secrets;
 mod purpose;
 mod references;
+mod settings;
 mod signals;
 mod structure;
 #[cfg(test)]
@@ -32,6 +34,7 @@ use self::findings::Findings;
 pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
+pub use self::settings::SETTING_RULES;
 pub(crate) use self::walk::walk;
 use super::components::{Component, ComponentKind};
 use super::own_metrics;
@@ -94,8 +97,8 @@ pub enum Unchecked {
     /// A file could not be read, or no file is meant for a collector.
     #[strum(to_string = "everything except the YAML syntax")]
     Content,
-    /// The settings of components and of the collector's own telemetry.
-    #[strum(to_string = "the settings of components and of service::telemetry")]
+    /// Everything about settings except the names, types and allowed values that the table has.
+    #[strum(to_string = "required settings, nested languages such as OTTL, and service::telemetry")]
     Settings,
     /// The signals of the components that the check does not know.
     #[strum(to_string = "which signals the less common components support")]
@@ -106,6 +109,9 @@ pub enum Unchecked {
     /// The components were compared with those of the agents that report theirs.
     #[strum(to_string = "whether agents that do not report their components have these")]
     UnreportedComponents,
+    /// The settings of the components that the table lacks.
+    #[strum(to_string = "the settings of the less common components")]
+    OtherComponents,
     /// The files contain references such as `${env:NAME}`.
     #[strum(to_string = "the values of variables and other references")]
     References,
@@ -220,6 +226,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     let mut unchecked = BTreeSet::from([Unchecked::Settings, Unchecked::Components, Unchecked::LocalFiles]);
     structure::check(root, findings);
     references::check(root, findings, &mut unchecked);
+    settings::check(root, findings, &mut unchecked);
     pipelines::check(root, &outline, findings);
     connectors::check(&outline, findings);
     signals::check(&outline, findings, &mut unchecked);

@@ -33,6 +33,7 @@ mod recoveries;
 mod restarts;
 mod schemathesis;
 mod secure;
+mod settings;
 mod testbed;
 mod upgrades;
 mod yaml;

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::advice::advice;
 use super::findings::{Findings, shorten};
 use super::outline::Id;
 use super::references::{has_reference, has_variable};
@@ -30,8 +31,6 @@ const DISTRIBUTION_KEYS: [(&str, &str); 6] = [
     ("providers", "Elastic Agent"),
 ];
 
-/// The least similarity, from 0 to 1, at which a known word is suggested for an unknown one.
-const SIMILARITY_MIN: f64 = 0.6;
 /// Maximum length in bytes of the part of an ID after the slash.
 const NAME_BYTES_MAX: usize = 1024;
 
@@ -85,18 +84,8 @@ fn check_keys(map: &YamlNode, path: &[&str], known: &[&str], findings: &mut Find
             continue;
         }
         let place = if path.is_empty() { "the top level".to_owned() } else { path.join("::") };
-        let message = format!("{place} has no key {name:?}: {}", advice(name, known));
+        let message = format!("{place} has no key {name:?}: {}", advice(name, known).unwrap_or_default());
         findings.error("unknown_key", key.location, &key_path, message);
-    }
-}
-
-/// Names the known word that is nearest to an unknown one, or all of them if none is near.
-fn advice(unknown: &str, known: &[&str]) -> String {
-    let unknown = unknown.to_lowercase();
-    let scored = known.iter().map(|word| (strsim::normalized_damerau_levenshtein(&unknown, word), word));
-    match scored.filter(|(score, _)| *score >= SIMILARITY_MIN).max_by(|a, b| a.0.total_cmp(&b.0)) {
-        Some((_, nearest)) => format!("did you mean {nearest:?}?"),
-        None => format!("use one of {}", known.join(", ")),
     }
 }
 
@@ -146,7 +135,7 @@ fn signal_problem(signal: &str) -> Option<String> {
     let with_name = SIGNALS.iter().find_map(|known| Some((known, signal.strip_prefix(known)?)));
     let advice = match with_name {
         Some((known, name)) => format!("did you mean \"{known}/{}\"?", name.trim_start_matches(['_', '-', '.', ' '])),
-        None => advice(signal, &SIGNALS),
+        None => advice(signal, &SIGNALS).unwrap_or_default(),
     };
     Some(format!("a pipeline is named after its signal; {advice}"))
 }

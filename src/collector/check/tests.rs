@@ -272,7 +272,8 @@ fn extensions_that_settings_name_must_be_defined_and_enabled() {
         ("kafka/a: ", "kafka/a: {watch_observers: [x]}"),
         ("otlp/x: {}", "otlp/x: {sending_queue: {storage: x}}"),
     ] {
-        let text = COMPLETE.replace(from, to);
+        // The real receiver has neither storage nor observers.
+        let text = COMPLETE.replace(from, to).replace("kafka", "custom");
         let defined = text.replace("{health_check: }", "{health_check: , x: }");
         for (text, absence) in [(&text, "is not defined"), (&defined, "is not in service::extensions")] {
             let messages: Vec<_> = errors(text).into_iter().map(|(message, ..)| message).collect();
@@ -305,8 +306,10 @@ fn files_of_other_agents_get_one_warning_and_are_not_merged() {
 
 #[test]
 fn the_sections_of_a_distribution_are_no_mistake() {
-    let splunk =
-        format!("config_sources: {{vault/a: }}\n{}", COMPLETE.replace("debug: {}", "debug: {a: '${vault/a:b}'}"));
+    let splunk = format!(
+        "config_sources: {{vault/a: }}\n{}",
+        COMPLETE.replace("debug: {}", "debug: {verbosity: '${vault/a:b}'}")
+    );
     let severities: Vec<_> = check_text(&splunk).findings.into_iter().map(|it| (it.rule, it.severity)).collect();
     assert_eq!(severities, [("special_collector", Severity::Info)]);
 }

@@ -1,0 +1,67 @@
+//! Tests the findings about settings. `tests/interop/settings.rs` compares the rules with a real collector.
+
+use super::SETTING_RULES;
+use crate::check::{Finding, Severity, SourceFile, Unchecked, check};
+
+fn findings(text: &str) -> Vec<Finding> {
+    let mut findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings;
+    findings.retain(|finding| SETTING_RULES.contains(&finding.rule));
+    findings
+}
+
+/// Returns the messages without the release that they start with.
+fn messages(text: &str) -> Vec<String> {
+    findings(text).iter().map(|finding| finding.message.split_once(", ").unwrap().1.to_owned()).collect()
+}
+
+#[test]
+fn a_misspelt_setting_is_a_warning_at_its_key_with_the_nearest_name() {
+    let text = "processors:\n  batch/2:\n    timout: 5s\n";
+    assert_eq!(messages(text), ["processors::batch/2 has no setting \"timout\": did you mean \"timeout\"?"]);
+    let Finding { severity, rule, location, path, .. } = findings(text).remove(0);
+    assert_eq!((severity, rule, &*path), (Severity::Warning, "unknown_setting", "processors::batch/2::timout"));
+    assert_eq!((location.line, location.column, location.end_column), (3, 5, 11));
+}
+
+#[test]
+fn keys_that_the_collector_ignores_are_found_under_former_and_current_names() {
+    for text in [
+        "receivers: {otlp: {protocols: {http: {endpont: 'localhost:1'}}}}",
+        "exporters: {otlp_http: {endpont: 'https://a'}}",
+        "exporters: {otlphttp/a: {endpont: 'https://a'}}",
+    ] {
+        assert!(messages(text).concat().ends_with("did you mean \"endpoint\"?"), "{text}");
+    }
+}
+
+#[test]
+fn a_wrong_value_is_explained_without_being_repeated() {
+    for (settings, expected) in [
+        ("timeout: 5 seconds", "timeout must be a duration such as 500ms, 30s or 1h30m"),
+        ("tls: {insecure: 'true'}", "tls::insecure must be true or false, without quotes"),
+        ("tls: {key_pem: 12345}", "tls::key_pem must be a string: put the value in quotes"),
+        ("tls: [a]", "tls must be a map"),
+        ("sending_queue: {queue_size: many}", "sending_queue::queue_size must be a number, without quotes"),
+        ("encoding: text", "encoding must be one of proto, json"),
+    ] {
+        let text = format!("exporters: {{otlp_http: {{{settings}}}}}");
+        assert_eq!(messages(&text), [format!("exporters::otlp_http::{expected}")]);
+    }
+}
+
+#[test]
+fn references_and_hidden_values_are_not_judged() {
+    for value in ["'${env:A}'", "'${ampora:label.a}s'", "'${file:/a}'", "[REDACTED]", "'[REDACTED]'", "~"] {
+        for key in ["timeout", "tls", "compression", "middlewares", "endpoint"] {
+            assert_eq!(findings(&format!("exporters: {{otlp_http: {{{key}: {value}}}}}")), []);
+        }
+    }
+    assert_eq!(findings("processors: {batch: {'${ampora:key}': 1}}"), []);
+}
+
+#[test]
+fn a_component_outside_the_table_is_named_as_not_checked() {
+    let report = check(&[SourceFile { name: "", body: b"processors: {own: {timout: 5s}}" }]);
+    assert!(report.unchecked.contains(&Unchecked::OtherComponents));
+    assert!(report.findings.iter().all(|finding| !SETTING_RULES.contains(&finding.rule)));
+}
