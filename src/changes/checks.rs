@@ -13,6 +13,7 @@ use crate::effect::Comparison;
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
 use crate::render::Renderer;
+use crate::settings::escalate_for_users;
 use crate::{ChangeContext, ChangeError, ChangeRequest, OnMissing, components};
 
 /// Checks the affected agents against `max_affected`, for the whole change and for each group.
@@ -97,7 +98,8 @@ pub(crate) async fn check_files(
         let is_new = comparison.is_new_release(rollout);
         // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
         if is_new && to.recipe.is_none() && !request.new_files.contains_key(&to.template) && seen.insert(to.template) {
-            let findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
+            let mut findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
+            escalate_for_users(after, &to.configuration, Some(to.version), &mut findings).await;
             if findings.iter().any(|finding| finding.severity == Severity::Error) {
                 notes.push(format!("the check finds errors in {}, so collectors may reject it", group_version(to)));
             }

@@ -25,6 +25,7 @@ mod render;
 mod request;
 pub mod rollouts;
 pub mod scan;
+pub mod settings;
 pub mod versions;
 
 pub use self::context::{Bodies, ChangeContext};

@@ -32,7 +32,7 @@ pub struct ApplyRequest {
     /// Deletes the configurations and groups that are not listed.
     #[serde(default)]
     pub prune: bool,
-    /// Stores versions even if the check finds errors in their pipelines.
+    /// Stores versions even if the check finds errors in them.
     #[serde(default)]
     pub allow_errors: bool,
     /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.

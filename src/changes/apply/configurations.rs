@@ -1,22 +1,35 @@
 //! Adds a version to the change for each declared configuration whose files differ from the newest ones.
 
+use std::sync::Arc;
+
 use ampora_collector::files::holds_for_part;
 use ampora_proto::config::Files;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::STAGED_BODIES_MAX;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{CreateVersion, Edit};
-use ampora_rest::apply::PlannedKind;
+use ampora_rest::apply::{PlannedChange, PlannedKind};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rest::configurations::NewVersion;
 use ampora_rest::problem::ProblemDetail;
 use ampora_view::redact::REPLACEMENT;
 
-use super::Planner;
 use super::differences::{file_differences, planned_put};
+use super::{Planner, locate_error};
 use crate::files::{reject_redacted, validate_files};
 use crate::names::validate_name;
+use crate::settings::escalate_for_users;
 use crate::versions::{Upload, file_metadata, hash_files, is_stored, read_files, synopsis};
 use crate::{ChangeError, hidden};
+
+/// A version that the request creates.
+pub(super) struct AddedVersion {
+    /// The index of its entry in the changes of the result.
+    position: usize,
+    name: Arc<str>,
+    number: u32,
+    files: Files,
+}
 
 impl Planner<'_> {
     /// Adds a version, unless the newest one has files with the same names, types and contents. Returns whether it did.
@@ -43,16 +56,14 @@ impl Planner<'_> {
         if self.merged.contains(&*name) {
             change.findings.retain(holds_for_part);
         }
-        let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, &files)).collect();
-        if !errors.is_empty() && !allow_errors {
-            let detail = format!("collectors would reject the configuration {name}");
-            return Err(ChangeError::Content { detail, errors });
+        if !allow_errors {
+            refuse_errors(&change, &files)?;
         }
         if !self.context.hides_secrets {
             reject_redacted(self.context.bodies, &self.before.fleet, &name, &files).await?;
         }
         let version = CreateVersion {
-            configuration: name,
+            configuration: Arc::clone(&name),
             hash: self.add_files(&files)?,
             files: file_metadata(&files),
             synopsis: synopsis(&files).await?,
@@ -61,8 +72,23 @@ impl Planner<'_> {
         };
         (self.with_versions, _) = self.context.apply_to_copy(&self.with_versions, &version.clone().into())?;
         self.request.change.edits.push(Edit::CreateVersion(version));
+        let position = self.result.changes.len();
+        self.added.push(AddedVersion { position, name, number: newest.saturating_add(1), files });
         self.result.changes.push(change);
         Ok(true)
+    }
+
+    /// Judges the settings of the new versions by the agents that get them, which are known once the groups are
+    /// planned.
+    pub(super) async fn judge_settings(&mut self, after: &Fleet, allow_errors: bool) -> Result<(), ChangeError> {
+        for AddedVersion { position, name, number, files } in &self.added {
+            let change = &mut self.result.changes[*position];
+            escalate_for_users(after, name, Some(*number), &mut change.findings).await;
+            if !allow_errors {
+                refuse_errors(change, files).map_err(locate_error(PlannedKind::Configuration, &change.name))?;
+            }
+        }
+        Ok(())
     }
 
     /// Adds the files of a new version to the request, unless they are stored. Returns their hash.
@@ -98,6 +124,16 @@ impl Planner<'_> {
             None => self.visible(read_files(self.context.bodies, hash).await?).await,
         }
     }
+}
+
+/// Fails if the check of a new version with these files has found errors.
+fn refuse_errors(change: &PlannedChange, files: &Files) -> Result<(), ChangeError> {
+    let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, files)).collect();
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let detail = format!("collectors would reject the configuration {}", change.name);
+    Err(ChangeError::Content { detail, errors })
 }
 
 /// Converts a finding into an error detail that points into the uploaded `files`. Returns `None` unless its

@@ -27,6 +27,8 @@ struct Planner<'a> {
     result: ApplyResult,
     /// The configurations that declared groups merge with others, so that they need not be complete.
     merged: BTreeSet<String>,
+    /// The new versions so far.
+    added: Vec<configurations::AddedVersion>,
     /// Whether a declared file or variable was used without its secrets.
     has_hidden: bool,
 }
@@ -49,6 +51,7 @@ pub async fn plan(
         request: ChangeRequest::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
         result: ApplyResult::default(),
         merged: merged_configurations(&declared),
+        added: Vec::new(),
         has_hidden: false,
     };
     planner.request.refuses_errors = !declared.allow_errors;
@@ -63,6 +66,7 @@ pub async fn plan(
     let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
     let planned = planner.plan_groups(groups, &deleted).await;
     let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
+    planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
     if declared.prune {
         planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
         prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);

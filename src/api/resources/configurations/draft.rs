@@ -1,11 +1,16 @@
-//! `POST /configurations/check`: checks configuration files without storing them.
+//! `POST /configurations/check`: checks configuration files without storing them. Also serves the table of settings
+//! that this check uses.
 
 use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected};
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
+use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding};
+use ampora_collector::settings::TABLE;
 use ampora_rest::checks::{CheckScope, CheckedConfiguration};
+use ampora_rest::paging::NoQuery;
+use ampora_rest::settings::SettingsTable;
 use axum::Json;
 use axum::extract::State;
 
@@ -39,12 +44,14 @@ pub(super) async fn check_draft(
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
             let undefined = undefined.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
             report.findings.extend(undefined.map(|found| describe_finding(&files, found)));
+            escalate_for_group(&view.fleet, &group, &mut report.findings).await;
             survey_group(&api, &view.fleet, &group, &required).await
         }
         (None, Some(text)) => {
             // Reject a selector with which a viewer could guess redacted values from the agents that it matches.
             secret_guessing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
+            escalate_for_selected(&view.fleet, &selector, &mut report.findings).await;
             survey_selected(&api, &view.fleet, &selector, &required).await
         }
         (Some(_), Some(_)) => {
@@ -64,4 +71,9 @@ pub(super) async fn check_draft(
         missing_components: survey.missing,
         ..report
     }))
+}
+
+/// `GET /collector-settings`.
+pub(super) async fn show_settings(QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Json<&'static SettingsTable> {
+    Json(&TABLE)
 }

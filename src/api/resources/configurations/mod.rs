@@ -17,6 +17,7 @@ use std::sync::Arc;
 use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
+use ampora_changes::settings::escalate_for_users;
 use ampora_changes::versions::{
     Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
@@ -223,6 +224,7 @@ async fn create(
     if is_merged(&api.backend.view().fleet, &name) {
         findings.retain(holds_for_part);
     }
+    escalate_for_users(&api.backend.view().fleet, &name, None, &mut findings).await;
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;

@@ -5,6 +5,7 @@ use ampora_rest::configurations::{
     CREATE_VERSION, DELETE_CONFIGURATION, DIFF_VERSIONS, LIST_CONFIGURATIONS, PUT_CONFIGURATION, SHOW_CONFIGURATION,
     SHOW_VERSION,
 };
+use ampora_rest::settings::SHOW_COLLECTOR_SETTINGS;
 use serde_json::json;
 
 use super::{create, delete, diff, draft, list, rollout, show, version};
@@ -78,6 +79,9 @@ fn check_and_delete_routes() -> Vec<Route> {
             .text_body("text/yaml", EXAMPLE)
             .returns(200, "The result of the check")
             .errors(&[Code::GroupNotFound, Code::InvalidSelector]),
+        Route::new(SHOW_COLLECTOR_SETTINGS, VIEWER, draft::show_settings)
+            .description("Checks use this table, and editors can complete settings from it.")
+            .returns(200, "The table"),
         Route::write(DELETE_CONFIGURATION, OPERATOR, delete::delete)
             .description(
                 "Fails while a group uses the configuration. Agents that run it keep running it. If \

@@ -13,6 +13,7 @@ mod content;
 mod kinds;
 mod parts;
 mod plans;
+mod settings;
 mod temporary_parts;
 mod variables;
 

@@ -51,7 +51,7 @@ pub struct ApplyArgs {
     /// Accept empty files, which leave collectors without pipelines
     #[arg(long)]
     allow_empty: bool,
-    /// Accept errors in pipelines, for configurations that local files on the hosts complete
+    /// Accept errors of the check, as in configurations that local files on the hosts complete
     #[arg(long)]
     allow_errors: bool,
     /// Connection options.
