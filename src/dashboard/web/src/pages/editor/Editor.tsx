@@ -3,7 +3,7 @@ import { useDebouncedValue } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useMemo, useState } from 'react'
-import { availableComponentsQuery, checkQuery } from '~/api/configurations'
+import { availableComponentsQuery, checkQuery, settingsQuery } from '~/api/configurations'
 import { groupsQuery } from '~/api/groups'
 import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
@@ -38,6 +38,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const group = useQuery(groupsQuery()).data?.find(({ configuration }) => configuration?.name === name)?.name
   const check = useQuery(checkQuery(settled, group))
   const available = useQuery(availableComponentsQuery(group)).data
+  const settings = useQuery(settingsQuery()).data
   const file = files[open]!
   const findings = useMemo(
     () => check.data?.findings.filter((finding) => finding.file === file.name) ?? [],
@@ -105,6 +106,7 @@ export function Editor({ name, base, newest, original }: Props) {
                 text={file.body}
                 findings={findings}
                 available={available}
+                settings={settings}
                 selectedFinding={selectedFinding}
                 onChange={write}
               />
