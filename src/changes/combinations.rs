@@ -1,9 +1,10 @@
 //! Checks each combination of parts that the members of a group have, before any of them is offered it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
+use ampora_collector::check::SETTING_RULES;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::check_files;
 use ampora_collector::parts::MergeError;
@@ -11,40 +12,27 @@ use ampora_collector::template::Place;
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AgentRecord, Group, Release, TemporaryPart};
-use ampora_rest::checks::Severity;
+use ampora_raft::records::{Group, Release, TemporaryPart};
+use ampora_rest::checks::{Finding, Severity};
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
 
 use crate::effect::Comparison;
-use crate::members::visit_members;
+use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
 use crate::render::Renderer;
 use crate::{ChangeError, ChangeRequest};
 
-/// The maximum number of combinations that the members of one group have.
-const COMBINATIONS_MAX: usize = 256;
-
 /// The maximum number of notes about one group.
 const NOTES_MAX: usize = 5;
-
-/// The parts that an agent has of a release, and of the temporary parts of its group.
-type Combination = (PartSet, PartSet);
-
-/// The members of one group.
-#[derive(Default)]
-struct Members {
-    /// One more than [`COMBINATIONS_MAX`] at most.
-    combinations: BTreeSet<Combination>,
-    /// The number of members that lack each label.
-    without_label: BTreeMap<Arc<str>, usize>,
-}
 
 /// The check of all groups of a change.
 struct Check<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
     refuses_errors: bool,
     /// The layers that have passed. Groups often share them.
-    passed: BTreeSet<Vec<(ConfigHash, bool)>>,
+    passed: BTreeSet<(Vec<(ConfigHash, bool)>, bool)>,
+    /// Whether the table of settings describes a member of the current group. It is a part of the key of `passed`.
+    is_described: bool,
 }
 
 /// Checks the groups in which a rollout starts or a temporary part is added. Nothing delays a revert. Returns notes.
@@ -54,7 +42,8 @@ pub(crate) async fn check(
     comparison: &Comparison<'_>,
 ) -> Result<Vec<String>, ChangeError> {
     let (after, mut notes) = (comparison.after, Vec::new());
-    let mut check = Check { renderer, refuses_errors: request.refuses_errors, passed: BTreeSet::new() };
+    let mut check =
+        Check { renderer, refuses_errors: request.refuses_errors, passed: BTreeSet::new(), is_described: false };
     for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
         let Some(release) = after.target_release(group).and_then(|target| after.release(target.id)) else { continue };
         // The stored release may have the names under which another group was assigned the same files.
@@ -79,20 +68,16 @@ impl Check<'_, '_> {
         release: &Release,
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
-        let (name, parts, mut members) = (&group.name, release.reference.parts(), Members::default());
-        visit_members(fleet, name, |agent| members.add(fleet, agent, release, temporary)).await;
+        let (name, parts) = (&group.name, release.reference.parts());
+        let members = Members::of(fleet, name, &release.reference, temporary).await;
+        self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {
             let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
             return Err(ChangeError::invalid("/parts", detail));
         }
         let mut notes: Vec<_> =
             members.without_label.iter().map(|(key, count)| label_note(name, key, *count)).collect();
-        let layers = |(own, added): Combination| {
-            let mut layers = Layer::of_release(release, |index, _| own.contains(index));
-            let added = temporary.iter().enumerate().filter(|(index, _)| added.contains(*index));
-            layers.extend(added.map(|(_, part)| Layer::of_temporary(part)));
-            layers
-        };
+        let layers = |combination| layers_of(release, temporary, combination);
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
             |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
@@ -127,19 +112,23 @@ impl Check<'_, '_> {
         is_complete: bool,
     ) -> Result<Option<String>, ChangeError> {
         let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides)).collect();
+        let key = (key, self.is_described);
         if layers.len() == 1 && !is_complete || self.passed.contains(&key) {
             return Ok(None);
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
+        // The placeholder of a viewer's variable is no valid duration or number.
+        let judges_settings = self.is_described && !layers.iter().any(|layer| self.renderer.disguises(layer));
         let layers = self.renderer.read_layers(layers).await?;
-        let first_error = match heavy(move || first_error(&layers)).await.map_err(ChangeError::unchecked)? {
-            Ok(first_error) => first_error.filter(|_| is_complete),
-            Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
-                return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
-            }
-            Err(error) => return Err(ChangeError::invalid("/parts", error)),
-        };
+        let first_error =
+            match heavy(move || first_error(&layers, judges_settings)).await.map_err(ChangeError::unchecked)? {
+                Ok(first_error) => first_error.filter(|_| is_complete),
+                Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
+                    return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
+                }
+                Err(error) => return Err(ChangeError::invalid("/parts", error)),
+            };
         self.passed.extend(is_complete.then_some(key));
         match first_error {
             Some(error) if refuses_errors => {
@@ -153,27 +142,12 @@ impl Check<'_, '_> {
 }
 
 /// Merges layers, and returns the rule and the origin of the first error. Its message could quote a variable.
-fn first_error(layers: &[(Layer, Files)]) -> Result<Option<String>, CompositionError> {
+fn first_error(layers: &[(Layer, Files)], judges_settings: bool) -> Result<Option<String>, CompositionError> {
     let composition = Composition::new(layers)?;
     let mut findings = check_files(composition.template().files()).report.findings.into_iter();
-    let error = findings.find(|finding| finding.severity == Severity::Error);
+    let is_wrong_setting = |finding: &Finding| judges_settings && SETTING_RULES.contains(&&*finding.rule);
+    let error = findings.find(|finding| finding.severity == Severity::Error || is_wrong_setting(finding));
     Ok(error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line }))))
-}
-
-impl Members {
-    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, release: &Release, temporary: &[Arc<TemporaryPart>]) {
-        let release = &release.reference;
-        if !agent.accepts_config() || !agent.has_kind_for(release) {
-            return;
-        }
-        if let Some(key) = agent.missing_label(release) {
-            *self.without_label.entry(Arc::clone(key)).or_default() += 1;
-        } else if self.combinations.len() <= COMBINATIONS_MAX {
-            let due = if temporary.is_empty() { Vec::new() } else { fleet.due_parts(agent) };
-            let added = temporary.iter().map(|part| due.iter().any(|due| Arc::ptr_eq(due, part))).collect();
-            self.combinations.insert((PartSet::of(release.parts(), agent), added));
-        }
-    }
 }
 
 fn label_note(group: &str, key: &str, agents: usize) -> String {

@@ -16,6 +16,7 @@ mod error;
 pub mod files;
 pub mod groups;
 mod hidden;
+pub mod in_use;
 pub mod members;
 pub mod names;
 pub mod parts;

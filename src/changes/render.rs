@@ -286,6 +286,11 @@ impl<'a> Renderer<'a> {
         Ok(files)
     }
 
+    /// Returns `true` if [`Self::read_layers`] gives a layer other text than agents get.
+    pub(crate) fn disguises(&self, layer: &Layer) -> bool {
+        self.context.hides_secrets && layer.source.hash != layer.source.template
+    }
+
     /// Returns the values with which files may be rendered for the caller.
     fn visible(&self, values: &Variables) -> Variables {
         if self.context.hides_secrets { hidden::variables(values) } else { values.clone() }

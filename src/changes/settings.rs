@@ -6,7 +6,7 @@
 use ampora_collector::check::SETTING_RULES;
 use ampora_collector::settings;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{AgentRecord, Group};
+use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
 use ampora_raft::selector::Selector;
 use ampora_rest::checks::{Finding, Severity};
 
@@ -18,11 +18,12 @@ pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Fi
     escalate(fleet, &group.selector, is_member, findings).await;
 }
 
-/// Like [`escalate_for_group`], for each group that uses the configuration `name`, in this `version` or else in any.
+/// Like [`escalate_for_group`], for each group that has `name` as its configuration or as a part, in this `version` or
+/// else in any.
 pub async fn escalate_for_users(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
     let users = fleet.groups(None).filter(|group| {
-        let assigned = group.assigned.as_ref().filter(|assigned| *assigned.configuration == *name);
-        assigned.is_some_and(|assigned| version.is_none_or(|version| version == assigned.version))
+        let mut used = group.assigned.iter().flat_map(ReleaseRef::versions);
+        used.any(|(used, number, _)| **used == *name && version.is_none_or(|version| version == number))
     });
     let users: Vec<_> = users.collect();
     for group in users {
@@ -35,6 +36,11 @@ pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings:
     escalate(fleet, selector, |_| true, findings).await;
 }
 
+/// Returns whether an agent is connected, and reports the release that the table describes.
+pub(crate) fn is_described(fleet: &Fleet, record: &AgentRecord) -> bool {
+    settings::describes(&record.description.agent_version) && fleet.session_valid(record)
+}
+
 async fn escalate(
     fleet: &Fleet,
     selector: &Selector,
@@ -45,12 +51,9 @@ async fn escalate(
     if !findings.iter().any(is_open) {
         return;
     }
-    let is_described = |record: &AgentRecord| {
-        settings::describes(&record.description.agent_version) && fleet.session_valid(record) && is_included(record)
-    };
     let mut scan = AgentScan::new(fleet.search(Some(selector)));
     while let Some(agents) = scan.next().await {
-        if agents.into_iter().any(|record| is_described(record)) {
+        if agents.into_iter().any(|record| is_described(fleet, record) && is_included(record)) {
             for finding in findings.iter_mut().filter(|finding| is_open(finding)) {
                 finding.severity = Severity::Error;
             }

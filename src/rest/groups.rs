@@ -19,6 +19,8 @@ endpoints! {
     LIST_GROUPS = GET "/api/v1/groups" query(GroupListQuery) -> GroupList;
     /// Get a group and its member counts
     SHOW_GROUP = GET "/api/v1/groups/{name}" -> Group;
+    /// List the combinations of parts that a group's members have
+    LIST_COMBINATIONS = GET "/api/v1/groups/{name}/combinations" -> GroupCombinations;
     /// Create or update a group
     PUT_GROUP = PUT "/api/v1/groups/{name}" query(ChangeQuery) body(PutGroup) -> Group;
     /// Delete a group
@@ -272,6 +274,32 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
+}
+
+/// The combinations of a configuration and its parts that the members of a group run, or are about to run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct GroupCombinations {
+    /// Each combination as indices into `versions`, in the order of the merge.
+    pub combinations: Vec<Vec<usize>>,
+    /// True if a release has more than 256 combinations, of which the others are not listed.
+    pub truncated: bool,
+    pub versions: Vec<CombinedVersion>,
+    /// With `region`: the name of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+}
+
+/// A configuration or a part in a combination.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CombinedVersion {
+    /// The version as `NAME@VERSION`.
+    pub name: String,
+    /// Whether its values replace different earlier ones.
+    pub r#override: bool,
+    /// The values with which it is rendered. Viewers see only the names.
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub variables: BTreeMap<Arc<str>, Arc<str>>,
 }
 
 /// A group name and a number of agents.

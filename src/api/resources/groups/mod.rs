@@ -12,9 +12,10 @@ mod warnings;
 
 use std::sync::Arc;
 
+use ampora_changes::in_use::list_combinations;
 use ampora_changes::members::{self, GroupCounts, count_members_by_group};
 use ampora_raft::records::{Group, Role};
-use ampora_rest::groups::{self as rest, GroupList, GroupListQuery, LIST_GROUPS};
+use ampora_rest::groups::{self as rest, GroupCombinations, GroupList, GroupListQuery, LIST_GROUPS};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -67,12 +68,27 @@ async fn show(
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
-    let group = view
-        .fleet
-        .group(&name)
-        .cloned()
-        .ok_or_else(|| Problem::new(Code::GroupNotFound, format_args!("there is no group {name:?}")))?;
-    Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, &group, reader.caller.role).await))
+    let group = find_group(&view, &name)?;
+    Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, group, reader.caller.role).await))
+}
+
+/// `GET /groups/{name}/combinations`.
+async fn combinations(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    reader: ReadRequest,
+) -> Result<Json<GroupCombinations>, Problem> {
+    let view = api.backend.view();
+    let mut list = list_combinations(&view.fleet, find_group(&view, &name)?).await;
+    if reader.caller.role == Role::Viewer {
+        list.versions.iter_mut().for_each(|version| response::hide_values(&mut version.variables));
+    }
+    Ok(Json(list))
+}
+
+fn find_group<'a>(view: &'a View, name: &str) -> Result<&'a Group, Problem> {
+    let group = view.fleet.group(name).map(Arc::as_ref);
+    group.ok_or_else(|| Problem::new(Code::GroupNotFound, format_args!("there is no group {name:?}")))
 }
 
 /// Builds the representation of one group with its counts and warnings, redacted for `role`.

@@ -7,7 +7,7 @@ use ampora_changes::groups::{group_version, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan};
+use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
 use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
@@ -71,12 +71,14 @@ fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
         for selector in stages.filter_map(|stage| stage.selector.as_mut()).chain(of_parts) {
             *selector = redact::selector(&selector.as_str().into()).to_string();
         }
-        // Redact all values, because any variable may hold a password, whatever its name.
-        for value in group.variables.values_mut() {
-            *value = redact::REPLACEMENT.into();
-        }
+        hide_values(&mut group.variables);
     }
     group
+}
+
+/// Redacts all values, because any variable may hold a password, whatever its name.
+pub(super) fn hide_values(variables: &mut Variables) {
+    variables.values_mut().for_each(|value| *value = redact::REPLACEMENT.into());
 }
 
 fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {

@@ -1,11 +1,12 @@
 //! The routes of `/groups`.
 
 use ampora_rest::groups::{
-    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_GROUPS, PREVIEW_GROUP, PUT_GROUP, REVERT_GROUP, SHOW_GROUP,
+    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_COMBINATIONS, LIST_GROUPS, PREVIEW_GROUP, PUT_GROUP,
+    REVERT_GROUP, SHOW_GROUP,
 };
 use serde_json::json;
 
-use super::{change, list, preview, show};
+use super::{change, combinations, list, preview, show};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
@@ -77,8 +78,20 @@ fn routes() -> Vec<Route> {
                 Code::VersionNotFound,
             ]),
     ];
+    routes.push(combinations_route());
     routes.extend(rollback_routes());
     routes
+}
+
+fn combinations_route() -> Route {
+    Route::new(LIST_COMBINATIONS, VIEWER, combinations)
+        .across_regions(AcrossRegions::Object)
+        .description(
+            "Covers the settled release and the one that is being rolled out, with temporary parts. A group without \
+             members has one combination, unless a part has a selector.",
+        )
+        .returns(200, "The combinations")
+        .errors(&[Code::GroupNotFound, Code::InvalidParameter])
 }
 
 /// Returns the routes that retry or revert a failed change.

@@ -51,7 +51,8 @@ fn a_wrong_value_is_explained_without_being_repeated() {
 
 #[test]
 fn references_and_hidden_values_are_not_judged() {
-    for value in ["'${env:A}'", "'${ampora:label.a}s'", "'${file:/a}'", "[REDACTED]", "'[REDACTED]'", "~"] {
+    let references = ["'${env:A}'", "'${ampora:label.a}s'", "${ampora:label.a:-1}", "${ampora:secret.a}"];
+    for value in references.into_iter().chain(["'${file:/a}'", "[REDACTED]", "'[REDACTED]'", "~"]) {
         for key in ["timeout", "tls", "compression", "middlewares", "endpoint"] {
             assert_eq!(findings(&format!("exporters: {{otlp_http: {{{key}: {value}}}}}")), []);
         }

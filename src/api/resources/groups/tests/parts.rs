@@ -249,3 +249,26 @@ async fn apply_checks_parts_as_a_whole_and_tells_a_viewer_nothing_about_a_secret
         apply("?dry_run=true", "viewer", &guess(word)).await.ok(200);
     }
 }
+
+#[tokio::test]
+async fn the_combinations_of_both_releases_are_listed_with_their_own_variables() {
+    let (app, _) = app().await;
+    app.upload_version("export", &export("${ampora:host}:4317")).await;
+    let parts = json!([
+        {"name": "export", "selector": "zone"},
+        {"name": "verbose", "selector": "zone=c", "override": true},
+        {"name": "verbose", "selector": "app=nginx", "override": true},
+    ]);
+    put_group(&app, "prod", json!({"pace": "slow-start", "variables": {"host": "oslo"}, "parts": parts})).await.ok(200);
+    for (role, host) in [("operator", "oslo"), ("viewer", "[REDACTED]")] {
+        let list = app.request(Method::GET, "/api/v1/groups/prod/combinations").role(role).send().await.ok(200);
+        assert_eq!(list["combinations"], json!([[0], [1], [1, 2], [1, 2, 3]]));
+        let versions = json!([
+            {"name": "edge@1", "override": false, "variables": {}},
+            {"name": "edge@1", "override": false, "variables": {"host": host}},
+            {"name": "export@2", "override": false, "variables": {"host": host}},
+            {"name": "verbose@1", "override": true, "variables": {"host": host}},
+        ]);
+        assert_eq!(list["versions"], versions);
+    }
+}

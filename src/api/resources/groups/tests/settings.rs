@@ -64,3 +64,33 @@ async fn apply_stops_at_a_setting_only_if_it_is_an_error() {
         assert!(String::from_utf8_lossy(&response.body).contains("must be a duration"), "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_wrong_setting_of_the_merged_file_is_named_by_its_part_and_line() {
+    let app = app().await;
+    let part = "processors:\n  batch:\n    send_batch_size: ${ampora:label.size:-1}\n    timeout: ${ampora:delay}\n";
+    let created = app.write(Method::POST, "/configurations/slow/versions").raw("text/yaml", part).send().await;
+    assert!(!created.ok(201)["findings"].to_string().contains("_setting"));
+    for (group, delay, role, is_noted) in [
+        ("current", "1d", "operator", true),
+        ("current", "1h", "operator", false),
+        ("current", "1h", "viewer", false),
+        ("older", "1d", "operator", false),
+    ] {
+        let change = json!({"variables": {"delay": delay}, "parts": [{"name": "slow", "override": true}]});
+        let request = app.write(Method::PUT, &format!("/groups/{group}?dry_run=true")).role(role);
+        let notes = request.json(&change).send().await.ok(200)["effect"]["notes"].to_string();
+        assert_eq!(notes.contains("invalid_setting"), is_noted, "{group} {delay} {role}: {notes}");
+        assert_eq!(notes.contains("on line 4 in slow@1"), is_noted, "{notes}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_version_of_a_part_is_judged_by_the_groups_that_have_it() {
+    let app = app().await;
+    app.upload_version("big", "processors: {batch: {send_batch_size: 9}}").await;
+    put_group(&app, "current", json!({"parts": [{"name": "big"}]})).await.ok(200);
+    let request = app.write(Method::POST, "/configurations/big/versions");
+    let created = request.raw("text/yaml", "processors: {batch: {send_bach_size: 9}}").send().await.ok(201);
+    assert_eq!([&created["findings"][0]["rule"], &created["findings"][0]["severity"]], ["unknown_setting", "error"]);
+}
