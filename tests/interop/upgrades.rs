@@ -1,6 +1,6 @@
 //! Tests the steps of `docs/collector-upgrades.md` with official collectors and supervisors.
 
-use ampora_test_kit::{Node, Output};
+use ampora_test_kit::{Agent, Node, Output};
 use serde_json::{Value, json};
 
 use super::clients::CollectorVersion;
@@ -80,6 +80,40 @@ fn the_groups_and_lines_that_a_collector_refuses_are_named() {
     assert!(check(node, draft.to_str().unwrap()).failed(1).contains("refuses 1 configuration"));
     let other = node.try_run(&["check", "collector", "--with", "true", "--all-groups"]).failed(1);
     assert!(other.contains("is not a collector"), "{other}");
+}
+
+#[test]
+fn every_combination_in_use_is_tried_and_the_part_is_named() {
+    let testbed = Testbed::new(&[]);
+    let node = &testbed.node;
+    for app in ["nginx", "redis"] {
+        let mut agent = Agent::new("");
+        agent.labels = vec![("app".into(), app.into()), ("size".into(), "large".into())];
+        agent.poll_at(node.opamp_addr);
+        agent.hello();
+    }
+    node.until_agents("both agents", |agents| agents.len() == 2);
+    node.create_version("edge", &pipeline("a"));
+    node.create_version("sized", "processors: {batch/b: {send_batch_size: ${ampora:label.size}}}");
+    node.create_version("typo", "# Waits longer.\nprocessors:\n  batch/b: {timout: 5s}\n");
+    let parts = json!([
+        {"name": "sized"},
+        {"name": "typo", "selector": "app=nginx"},
+        {"name": "typo", "selector": "app=absent"},
+    ]);
+    let group = json!({"selector": "*", "configuration": {"name": "edge"}, "parts": parts});
+    node.put("/groups/web", &group).expect_status(201);
+
+    let report: Value = serde_json::from_str(&check(node, "--all-groups -o json").out).unwrap();
+    let items = report["items"].as_array().unwrap().iter().map(|item| {
+        let finding = &item["findings"][0];
+        json!([item["configuration"], item["verdict"], finding["source"], finding["line"]])
+    });
+    let expected =
+        json!([["edge@1+sized@1", "accepted", null, null], ["edge@1+sized@1+typo@1", "refused", "typo@1", 3]]);
+    assert_eq!(items.collect::<Value>(), expected, "{report:#}");
+    let text = check(node, "--group web").printed();
+    assert!(text.contains("--> typo@1:3:3") && text.contains("3 |   batch/b: {timout: 5s}"), "{text}");
 }
 
 mod nightly {

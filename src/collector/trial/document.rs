@@ -1,7 +1,8 @@
 //! Writes a configuration for a collector that does not run on the agent's host.
 //!
 //! A reference such as `${file:PATH}` is meant for that host, and must not read anything from the operator's machine.
-//! It is replaced by a *stand-in*, unless it names an environment variable that is given or has a default.
+//! It is replaced by a *stand-in*, unless it names an environment variable that is given or has a default. A label or a
+//! secret of Ampora always gets the stand-in, so the collector never sees its value.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +17,9 @@ const STAND_IN: &str = "${env:AMPORA_STAND_IN:-1}";
 pub(super) fn write(node: &YamlNode, environment: &BTreeSet<String>) -> String {
     match &node.value {
         YamlValue::Text(_) if node.is_null() => "null".to_owned(),
+        YamlValue::Text(text) if let Some(tag) = node.tag => {
+            format!("!!{tag} {}", Value::from(with_stand_ins(text, environment)))
+        }
         // Quotes would turn a number or a boolean into a text.
         YamlValue::Text(text) if node.is_plain && is_made_of(text, "._+-") && text != "-" => text.clone(),
         YamlValue::Text(text) => Value::from(with_stand_ins(text, environment)).to_string(),

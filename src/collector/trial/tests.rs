@@ -143,9 +143,11 @@ fn only_known_references_reach_the_collector() {
         ("${env:OTHER:-${file:a}}", "?"),
         ("${env:OTHER:-a\\b}", "?"),
         ("a ${b", "a ?"),
+        ("${ampora:label.k8s.io/zone:-a}:${ampora:secret.key}", "?:?"),
     ] {
         assert_eq!(written(&format!("'{text}'")), format!("\"{expected}\""));
     }
+    assert_eq!(written("[!!int '1', !!str 1]"), r#"[!!int "1", "1"]"#);
     assert_eq!(written("a: [1, '1', true, a b]\nb:"), r#"{"a": [1, "1", true, "a b"], "b": null}"#);
 }
 

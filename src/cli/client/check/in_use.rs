@@ -1,33 +1,55 @@
-//! Fetches the files that the agents of a group run.
+//! Fetches and merges the files that the agents of a group run.
 
-use ampora_collector::variables;
+use ampora_collector::parts::{self, Merged, Part};
+use ampora_collector::{variables, yaml};
 use ampora_proto::config::Files;
-use ampora_rest::groups::Group;
+use ampora_rest::groups::{CombinedVersion, GroupCombinations};
 
+use super::InputFile;
+use crate::client::args::parse_version_name;
 use crate::client::configs::raw_files;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 
-/// Files that one collector gets together.
-pub(super) struct FilesInUse {
-    /// The name by which the output refers to the files, such as `edge@3`.
+/// A configuration or a part.
+pub(super) struct Source {
+    /// The name by which the output refers to it, such as `edge@3`.
     pub(super) name: String,
     /// The files as they were written. Only these are quoted, because a variable may hold a secret.
-    pub(super) written: Files,
-    /// The files as an agent gets them. They have the same names and line numbers.
+    pub(super) written: Vec<InputFile>,
+    /// The files with their variables. They have the same names and line numbers, and still refer to labels and secrets.
     pub(super) rendered: Files,
+    /// Whether its values replace different earlier ones.
+    pub(super) overrides: bool,
 }
 
-/// Returns each set of files that members of the group run or are about to run. This needs the role `operator`.
-pub(super) async fn files_in_use(client: &Client, group: &Group) -> Result<Vec<FilesInUse>, ClientError> {
-    let mut versions: Vec<_> = group.settled.iter().chain(&group.next).collect();
-    versions.dedup_by_key(|version| version.to_string());
-    let mut in_use = Vec::new();
-    for version in versions {
-        let written = raw_files(client, &version.name, version.version).await?;
-        // The settled version may use a variable that the open rollout removes. Its references then get stand-ins.
-        let rendered = variables::render(&written, &group.variables).unwrap_or_else(|_| written.clone());
-        in_use.push(FilesInUse { name: version.to_string(), written, rendered });
+impl Source {
+    /// Fetches the versions of a group's combinations, in their order. This needs the role `operator`.
+    pub(super) async fn all_of(client: &Client, list: &GroupCombinations) -> Result<Vec<Self>, ClientError> {
+        let mut sources = Vec::new();
+        for CombinedVersion { name, r#override, variables } in &list.versions {
+            let version = parse_version_name(name).map_err(ClientError::Usage)?;
+            let files = raw_files(client, &version.name, version.version.unwrap_or_default()).await?;
+            let rendered = variables::render(&files, variables);
+            let rendered = rendered.map_err(|error| ClientError::Usage(format!("in {name}, {error}")))?;
+            let written = files.iter().map(|file| InputFile {
+                path: if file.name.is_empty() { name.clone() } else { format!("{name}/{}", file.name) },
+                name: file.name.clone(),
+                text: yaml::decode_text(&file.body).unwrap_or_default().into_owned(),
+            });
+            sources.push(Self { name: name.clone(), written: written.collect(), rendered, overrides: *r#override });
+        }
+        Ok(sources)
     }
-    Ok(in_use)
+}
+
+/// Merges a configuration and the parts that follow it, as a node does.
+///
+/// # Errors
+/// Returns the reason why no agent gets these files.
+pub(super) fn merge(sources: &[&Source]) -> Result<Merged, String> {
+    let all: Vec<_> =
+        sources.iter().map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides }).collect();
+    let (base, parts) = all.split_first().ok_or("there are no files")?;
+    parts::merge(base.name, base.files, parts).map_err(|error| error.to_string())
 }

@@ -2,20 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ampora_collector::check::Unchecked;
 use ampora_collector::files::check_files;
+use ampora_collector::parts::Merged;
+use ampora_collector::template::Place;
 use ampora_collector::trial::Trial;
-use ampora_collector::yaml;
 use ampora_rest::checks::{Finding, Severity};
-use ampora_rest::groups::{LIST_GROUPS, SHOW_GROUP};
+use ampora_rest::groups::{Group, LIST_COMBINATIONS, LIST_GROUPS, SHOW_GROUP};
 use ampora_time::WallTime;
 use serde::Serialize;
 
-use super::in_use::{FilesInUse, files_in_use};
+use super::in_use::{Source, merge};
 use super::program::Program;
 use super::{CollectorArgs, InputFile, finding_text, read_files, to_files};
 use crate::client::cells::cell;
+use crate::client::http::Client;
 use crate::client::output::{Output, ProgressLine, Renderers};
 use crate::client::text::{counted, escape, table};
 use crate::client::{build_runtime, output_settings, with_node};
@@ -50,10 +53,19 @@ struct Item {
     group: Option<String>,
     configuration: String,
     verdict: Verdict,
-    findings: Vec<Finding>,
-    /// The files that the findings quote, without their secrets.
+    findings: Vec<SourceFinding>,
+}
+
+/// A finding at the line that the operator wrote.
+#[derive(Serialize)]
+struct SourceFinding {
+    /// The configuration or part that has the line.
+    source: Arc<str>,
+    #[serde(flatten)]
+    finding: Finding,
+    /// The finding for a terminal. It quotes the line without its secrets.
     #[serde(skip)]
-    sources: Vec<InputFile>,
+    text: String,
 }
 
 /// A collector and its answers so far.
@@ -85,12 +97,12 @@ pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) 
         return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
     }
     if !args.files.is_empty() {
-        let inputs = read_files(&args.files)?;
-        let name = inputs.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
-        let files = FilesInUse { name, written: to_files(&inputs)?, rendered: to_files(&inputs)? };
+        let written = read_files(&args.files)?;
+        let name = written.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
+        let source = Source { name, rendered: to_files(&written)?, written, overrides: false };
         return build_runtime()?.block_on(async {
             let mut trials = Trials::start(program, environment).await?;
-            trials.add(None, &files, inputs).await?;
+            trials.add(None, &[&source]).await?;
             trials.finish(output)
         });
     }
@@ -103,23 +115,31 @@ pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) 
         let progress = ProgressLine::new(&output);
         for group in &groups {
             progress.update(&format!("checking {}", cell(&group.name)));
-            for files in files_in_use(&context.client, group).await? {
-                trials.add(Some(&group.name), &files, sources(&files)).await?;
-            }
+            trials.add_group(&context.client, group).await?;
         }
         drop(progress);
         trials.finish(output)
     })
 }
 
-/// Returns the written files, with paths such as `edge@3` and `edge@3/site.yaml`.
-fn sources(files: &FilesInUse) -> Vec<InputFile> {
-    let sources = files.written.iter().map(|file| InputFile {
-        path: if file.name.is_empty() { files.name.clone() } else { format!("{}/{}", files.name, file.name) },
-        name: file.name.clone(),
-        text: yaml::decode_text(&file.body).unwrap_or_default().into_owned(),
-    });
-    sources.collect()
+impl SourceFinding {
+    /// Follows a finding in the merged files back to its source.
+    fn new(mut finding: Finding, merged: &Merged, sources: &[&Source]) -> Self {
+        let origin = merged.origin(&Place { file: finding.file.clone(), line: finding.line });
+        let mut files =
+            sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
+        let quoted = files.find(|file| *file.name == *origin.file).map(InputFile::masked);
+        if sources.len() > 1 {
+            // The merge keeps only the origin of each line, so the whole line is marked.
+            let line = quoted.as_ref().and_then(|file| file.text.lines().nth(origin.line.saturating_sub(1)));
+            let line = line.unwrap_or_default().trim_end();
+            finding.column = line.chars().take_while(|letter| letter.is_whitespace()).count() + 1;
+            finding.end_column = line.chars().count() + 1;
+            (finding.file, finding.line, finding.end_line) = (origin.file.to_string(), origin.line, origin.line);
+        }
+        let quoted = quoted.filter(|_| !finding.path.is_empty() || finding.rule == INVALID_YAML);
+        Self { source: origin.source, text: finding_text(&finding, quoted.as_slice()), finding }
+    }
 }
 
 impl Trials {
@@ -129,13 +149,38 @@ impl Trials {
         Ok(Self { program, environment, report })
     }
 
-    /// Tries one set of files.
-    async fn add(&mut self, group: Option<&str>, files: &FilesInUse, sources: Vec<InputFile>) -> Result<(), CliError> {
+    /// Tries each combination of parts that the members of a group have.
+    async fn add_group(&mut self, client: &Client, group: &Group) -> Result<(), CliError> {
+        let list = client.call(LIST_COMBINATIONS.at([&*group.name])).await?.body;
+        if list.truncated {
+            self.report.not_checked.insert(format!("some combinations of {}, which has too many", group.name));
+        }
+        if group.parts.iter().any(|part| part.selector.is_some()) {
+            self.report.not_checked.insert("combinations of parts that no member has".to_owned());
+        }
+        let sources = Source::all_of(client, &list).await?;
+        for indices in &list.combinations {
+            let combination: Vec<_> = indices.iter().filter_map(|index| sources.get(*index)).collect();
+            self.add(Some(&group.name), &combination).await?;
+        }
+        Ok(())
+    }
+
+    /// Tries a configuration with the parts that follow it.
+    async fn add(&mut self, group: Option<&str>, sources: &[&Source]) -> Result<(), CliError> {
+        let configuration = sources.iter().map(|source| &*source.name).collect::<Vec<_>>().join("+");
+        let merged = match merge(sources) {
+            Ok(merged) => merged,
+            Err(reason) => {
+                self.report.not_checked.insert(format!("{configuration}, which no agent can get: {reason}"));
+                return Ok(());
+            }
+        };
         // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
-        let mut findings = check_files(&files.written).report.findings;
+        let mut findings = check_files(&merged.files).report.findings;
         findings.retain(|finding| finding.rule == INVALID_YAML);
         let mut verdict = Verdict::Accepted;
-        for trial in Trial::all(&files.rendered, &self.environment) {
+        for trial in Trial::all(&merged.files, &self.environment) {
             let Some(mut trial) = trial else {
                 verdict = Verdict::Skipped;
                 continue;
@@ -155,10 +200,8 @@ impl Trials {
         let verdict = findings.iter().fold(verdict, |worst, finding| {
             worst.max(if finding.severity == Severity::Error { Verdict::Refused } else { Verdict::Undecided })
         });
-        let quoted = sources.iter().filter(|file| findings.iter().any(|finding| finding.file == file.name));
-        let sources = quoted.map(InputFile::masked).collect();
-        let (group, configuration) = (group.map(str::to_owned), files.name.clone());
-        self.report.items.push(Item { group, configuration, verdict, findings, sources });
+        let findings = findings.into_iter().map(|finding| SourceFinding::new(finding, &merged, sources)).collect();
+        self.report.items.push(Item { group: group.map(str::to_owned), configuration, verdict, findings });
         Ok(())
     }
 
@@ -173,11 +216,8 @@ impl Trials {
 fn report_text(report: &Report) -> String {
     let mut text = format!("{}\n\n", cell(&report.collector));
     for item in report.items.iter().filter(|item| !item.findings.is_empty()) {
-        text.extend(item.group.iter().map(|group| format!("group {}:\n", cell(group))));
-        for finding in &item.findings {
-            let has_line = !finding.path.is_empty() || finding.rule == INVALID_YAML;
-            text.push_str(&finding_text(finding, if has_line { &item.sources } else { &[] }));
-        }
+        text.extend(item.group.iter().map(|group| format!("group {}, {}:\n", cell(group), cell(&item.configuration))));
+        text.extend(item.findings.iter().map(|finding| &*finding.text));
     }
     let rows = report.items.iter().map(|item| {
         let result = match item.verdict {
@@ -188,7 +228,7 @@ fn report_text(report: &Report) -> String {
         };
         vec![cell(item.group.as_deref().unwrap_or("-")), cell(&item.configuration), result.to_owned()]
     });
-    text.push_str(&table(&["GROUP", "CONFIGURATION", "RESULT"], rows.collect(), "no configuration is assigned"));
+    text.push_str(&table(&["GROUP", "CONFIGURATION", "RESULT"], rows.collect(), "no configuration is in use"));
     text.push('\n');
     text.extend(report.not_checked.iter().map(|limit| format!("not checked: {}\n", escape(limit))));
     text
