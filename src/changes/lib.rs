@@ -26,6 +26,7 @@ mod render;
 mod request;
 pub mod rollouts;
 pub mod scan;
+pub mod secrets;
 pub mod settings;
 pub mod versions;
 
