@@ -78,7 +78,7 @@ async fn a_wrong_setting_of_the_merged_file_is_named_by_its_part_and_line() {
         ("older", "1d", "operator", false),
     ] {
         let change = json!({"variables": {"delay": delay}, "parts": [{"name": "slow", "override": true}]});
-        let request = app.write(Method::PUT, &format!("/groups/{group}?dry_run=true")).role(role);
+        let request = app.request(Method::PUT, &format!("/api/v1/groups/{group}?dry_run=true")).role(role);
         let notes = request.json(&change).send().await.ok(200)["effect"]["notes"].to_string();
         assert_eq!(notes.contains("invalid_setting"), is_noted, "{group} {delay} {role}: {notes}");
         assert_eq!(notes.contains("on line 4 in slow@1"), is_noted, "{notes}");
