@@ -1,9 +1,10 @@
 //! Checks each combination of parts that the members of a group have, before any of them is offered it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
+use ampora_collector::check::SETTING_RULES;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::check_files;
 use ampora_collector::parts::MergeError;
@@ -11,42 +12,32 @@ use ampora_collector::template::Place;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::Edit;
-use ampora_raft::records::{AgentRecord, Group, Release, TemporaryPart, UsedSecrets};
-use ampora_rest::checks::Severity;
+use ampora_raft::records::{Group, Release, TemporaryPart, UsedSecrets};
+use ampora_rest::checks::{Finding, Severity};
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
 
 use crate::effect::Comparison;
-use crate::members::visit_members;
+use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
 use crate::render::Renderer;
 use crate::{ChangeError, ChangeRequest, secrets};
-
-/// The maximum number of combinations that the members of one group have.
-const COMBINATIONS_MAX: usize = 256;
 
 /// The maximum number of notes about one group.
 const NOTES_MAX: usize = 5;
 
-/// The parts that an agent has of a release, and of the temporary parts of its group.
-type Combination = (PartSet, PartSet);
-
-/// The members of one group.
-#[derive(Default)]
-struct Members {
-    /// One more than [`COMBINATIONS_MAX`] at most.
-    combinations: BTreeSet<Combination>,
-    /// The number of members that lack each label.
-    without_label: BTreeMap<Arc<str>, usize>,
-}
+/// All that decides the check of a combination: its layers, and whether wrong settings are errors.
+type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool)>, bool);
 
 /// The check of all groups of a change.
 struct Check<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
     refuses_errors: bool,
     /// The layers that have passed. Groups often share them.
-    passed: BTreeSet<Vec<(ConfigHash, UsedSecrets, bool)>>,
+    passed: BTreeSet<CheckKey>,
     /// The secrets of the current group.
     secrets: secrets::Values,
+    /// Whether the table of settings describes a member of the current group.
+    is_described: bool,
 }
 
 /// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
@@ -62,6 +53,7 @@ pub(crate) async fn check(
         refuses_errors: request.refuses_errors,
         passed: BTreeSet::new(),
         secrets: Default::default(),
+        is_described: false,
     };
     let mut restricted = BTreeSet::new();
     for edit in &request.change.edits {
@@ -97,20 +89,16 @@ impl Check<'_, '_> {
         release: &Release,
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
-        let (name, parts, mut members) = (&group.name, release.reference.parts(), Members::default());
-        visit_members(fleet, name, |agent| members.add(fleet, agent, release, temporary)).await;
+        let (name, parts) = (&group.name, release.reference.parts());
+        let members = Members::of(fleet, name, &release.reference, temporary).await;
+        self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {
             let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
             return Err(ChangeError::invalid("/parts", detail));
         }
         let mut notes: Vec<_> =
             members.without_label.iter().map(|(key, count)| label_note(name, key, *count)).collect();
-        let layers = |(own, added): Combination| {
-            let mut layers = Layer::of_release(release, |index, _| own.contains(index));
-            let added = temporary.iter().enumerate().filter(|(index, _)| added.contains(*index));
-            layers.extend(added.map(|(_, part)| Layer::of_temporary(part)));
-            layers
-        };
+        let layers = |combination| layers_of(release, temporary, combination);
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
             |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
@@ -144,21 +132,22 @@ impl Check<'_, '_> {
         layers: Vec<Layer>,
         is_complete: bool,
     ) -> Result<Option<String>, ChangeError> {
-        let key: Vec<_> =
-            layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides)).collect();
-        // A viewer's dry run lacks the variables that may form endpoints.
-        let checks_secrets = layers.iter().any(|layer| !layer.source.secrets.is_empty())
-            && !layers.iter().any(|layer| self.renderer.disguises(layer));
+        let sources = layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides));
+        let key: CheckKey = (sources.collect(), self.is_described);
+        // A viewer's dry run lacks the variables, which may form endpoints and other settings.
+        let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
+        let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
         if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains(&key) {
             return Ok(None);
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
+        let judges_settings = self.is_described && has_values;
         let layers = self.renderer.read_layers(layers).await?;
         let secrets = checks_secrets.then(|| self.secrets.clone());
         let examine = move || {
             let composition = Composition::new(&layers)?;
-            Ok((first_error(&composition), secrets.map(|it| it.check(&composition, is_complete))))
+            Ok((first_error(&composition, judges_settings), secrets.map(|it| it.check(&composition, is_complete))))
         };
         let (first_error, note) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
             Ok((first_error, secrets)) => (first_error.filter(|_| is_complete), secrets.transpose()?.flatten()),
@@ -180,26 +169,11 @@ impl Check<'_, '_> {
 }
 
 /// Returns the rule and the origin of the first error. Its message could quote a variable.
-fn first_error(composition: &Composition) -> Option<String> {
+fn first_error(composition: &Composition, judges_settings: bool) -> Option<String> {
     let mut findings = check_files(composition.template().files()).report.findings.into_iter();
-    let error = findings.find(|finding| finding.severity == Severity::Error);
+    let is_wrong_setting = |finding: &Finding| judges_settings && SETTING_RULES.contains(&&*finding.rule);
+    let error = findings.find(|finding| finding.severity == Severity::Error || is_wrong_setting(finding));
     error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line })))
-}
-
-impl Members {
-    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, release: &Release, temporary: &[Arc<TemporaryPart>]) {
-        let release = &release.reference;
-        if !agent.accepts_config() || !agent.has_kind_for(release) {
-            return;
-        }
-        if let Some(key) = agent.missing_label(release) {
-            *self.without_label.entry(Arc::clone(key)).or_default() += 1;
-        } else if self.combinations.len() <= COMBINATIONS_MAX {
-            let due = if temporary.is_empty() { Vec::new() } else { fleet.due_parts(agent) };
-            let added = temporary.iter().map(|part| due.iter().any(|due| Arc::ptr_eq(due, part))).collect();
-            self.combinations.insert((PartSet::of(release.parts(), agent), added));
-        }
-    }
 }
 
 fn label_note(group: &str, key: &str, agents: usize) -> String {

@@ -16,6 +16,7 @@ mod error;
 pub mod files;
 pub mod groups;
 mod hidden;
+pub mod in_use;
 pub mod members;
 pub mod names;
 pub mod parts;
@@ -26,6 +27,7 @@ mod request;
 pub mod rollouts;
 pub mod scan;
 pub mod secrets;
+pub mod settings;
 pub mod versions;
 
 pub use self::context::{Bodies, ChangeContext};

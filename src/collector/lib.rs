@@ -13,9 +13,11 @@ pub mod parts;
 pub mod reception;
 mod references;
 pub mod secrets;
+pub mod settings;
 pub mod synopsis;
 pub mod template;
 mod tree;
+pub mod trial;
 pub mod variables;
 pub mod yaml;
 

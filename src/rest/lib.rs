@@ -46,6 +46,7 @@ pub mod rollout_plans;
 pub mod rollouts;
 pub mod secrets;
 pub mod session;
+pub mod settings;
 pub mod snapshots;
 pub mod summary;
 pub mod tokens;

@@ -34,5 +34,7 @@ mod restarts;
 mod schemathesis;
 mod secrets;
 mod secure;
+mod settings;
 mod testbed;
+mod upgrades;
 mod yaml;
