@@ -2,13 +2,19 @@
 import { expect, it } from 'vitest'
 import { open, press, sees } from './chromium'
 import { newTab } from './fixture'
-import { AmporaNode } from './node'
+import { AmporaNode, until } from './node'
 import { defects } from './pages'
 
 const LOSING = `
 receivers: {otlp: {}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}} # simulate-loss
 service: {pipelines: {logs: {receivers: [otlp], exporters: [otlphttp]}}}`
+
+const sampling = (percent: number) => `
+receivers: {otlp: {}}
+processors: {probabilistic_sampler: {sampling_percentage: ${percent}}}
+exporters: {otlphttp: {endpoint: 'https://logs.example.com'}}
+service: {pipelines: {logs: {receivers: [otlp], processors: [probabilistic_sampler], exporters: [otlphttp]}}}`
 
 it('the flow is unknown, then partial, leads from a loss to its log, and gets old', async () => {
   const node = await AmporaNode.serve()
@@ -24,7 +30,7 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
   await page.getByRole('dialog').getByLabel('Group', { exact: true }).selectOption('prod')
   await press(page, /^Turn on$/)
 
-  await sees(page, '100 % of all log records are lost, between prod and logs.example.com:443.')
+  await sees(page, 'No log records arrive; they stop between prod and logs.example.com:443.')
   await sees(page, '1 of 2 agents report')
   await press(page, 'Show the other 1')
   await page.getByRole('table', { name: 'Agents that do not report' }).getByText('prod').waitFor()
@@ -40,4 +46,42 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
   await page.clock.setFixedTime(Date.now() + 600_000)
   await open(page, '/flow')
   await sees(page, /These numbers are \d+\smin old/)
+})
+
+it('every view names a filter that the data gate has stopped, until the drop is declared', async () => {
+  const node = await AmporaNode.serve()
+  await node.simulate('web', 4, '--own-metrics', '--export-seconds=1', '--traffic=200')
+  for (const percent of [100, 10])
+    await node.call('PUT', '/configurations/edge', { files: [{ body: sampling(percent) }] })
+  const configuration = { name: 'edge', version: 1 }
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', telemetry: 'on' })
+  await node.hasAgents(4, 'flow=flowing')
+  await node.call('POST', '/rollouts', {
+    group: 'prod',
+    configuration: { name: 'edge', version: 2 },
+    stages: [{ percent: 50 }, { percent: 100 }],
+    on_gate: 'pause',
+    replaces: (await node.get('/groups/prod')).rollout,
+  })
+  const page = await newTab(node)
+  await until('the data gate', async () => (await node.get('/rollouts?state=paused')).items.length)
+  const finding = /^The new version loses logs/
+  for (const path of ['/', '/flow']) {
+    await open(page, path)
+    await sees(page, finding)
+    await sees(page, 'rollout of edge@2 to prod loses log records')
+  }
+  await page.getByRole('link', { name: 'Show rollout' }).click()
+  await page.getByRole('link', { name: 'Show the agents on edge@2' }).click()
+  await sees(page, '2 of 4 agents match')
+  await page.getByRole('link', { name: /^web-/ }).first().click()
+  await sees(page, finding)
+  await page.getByRole('link', { name: 'Show rollout' }).click()
+
+  await press(page, 'Resume…')
+  await page.getByRole('dialog').getByText(finding).waitFor()
+  await page.keyboard.press('Escape')
+  await press(page, 'Declare as expected…', 'Declare and roll out')
+  await sees(page, /meant to drop \d+\s% of logs/)
+  await node.hasAgents(4, 'configuration=edge@2, config=current')
 })

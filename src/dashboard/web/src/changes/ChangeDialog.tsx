@@ -3,7 +3,7 @@ import { useState, type FormEvent, type ReactNode } from 'react'
 import type { Change, ChangeOptions } from '~/api/changes'
 import type { ApiError } from '~/api/client'
 import { useRefresh } from '~/api/refresh'
-import type { Effect } from '~/api/types'
+import type { Effect, ExpectedDrop } from '~/api/types'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
 import dialog from '~/ui/Dialog.module.css'
@@ -28,6 +28,8 @@ interface Props<T extends { effect?: Effect }> {
   openRollout?: string | null
   /** Whether the data gate watches the change, so that the operator can declare a drop. */
   hasDataGate?: boolean
+  /** The drop that the dialog proposes. */
+  expectedDrop?: ExpectedDrop
   size?: number
   /** The fields. A function receives the answer to the dry run, or the reason why the node refused it. */
   children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
@@ -40,7 +42,7 @@ interface Props<T extends { effect?: Effect }> {
 /** Shows the effect of a change while the operator edits it, and makes the change. */
 export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const { title, verb, change, children, onDone, onClose } = props
-  const [options, setOptions] = useState<ChangeOptions>({})
+  const [options, setOptions] = useState<ChangeOptions>({ expected_drop: props.expectedDrop })
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const [typed, setTyped] = useState('')
   const refresh = useRefresh()
@@ -78,7 +80,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
         {!props.isWayBack && (
           <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
         )}
-        {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop) && (
+        {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
           <ExpectedDropFields
             value={options.expected_drop}
             onChange={(expected_drop) => setOptions({ ...options, expected_drop })}

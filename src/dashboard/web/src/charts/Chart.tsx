@@ -1,7 +1,8 @@
 import { lazy, Suspense, type KeyboardEvent, type ReactNode } from 'react'
 import { clock } from '~/domain/figures'
 import { setCursor, useCursor } from './cursor'
-import type { Values } from './series'
+import type { Marker } from './markers'
+import { untilNow, type Values } from './series'
 import classes from './Chart.module.css'
 
 const Plot = lazy(() => import('./Plot'))
@@ -15,11 +16,6 @@ export interface Line {
   /** The figure beside the label, if it is not the last value. */
   figure?: number | null
   isAlarming?: boolean
-}
-
-export interface Marker {
-  at: string
-  label: string
 }
 
 export interface PlotProps {
@@ -52,6 +48,7 @@ export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
   const { times, lines, format, height } = plot
   const cursor = useCursor()
   const index = cursor === undefined ? -1 : times.indexOf(cursor)
+  const time = times.length ? clock(untilNow(times, Date.now()).at(index)! * 1_000) : ''
   const figureOf = ({ values, figure }: Line) =>
     (index >= 0 ? values[index] : figure === undefined ? values.at(-1) : figure) ?? null
   const onKeyDown = (event: KeyboardEvent) => {
@@ -65,7 +62,7 @@ export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
     <div className={classes.chart} data-minor={isMinor || undefined}>
       <header>
         <h3>{title}</h3>
-        {index >= 0 ? <span className="quiet">{clock(times[index]! * 1_000)}</span> : aside}
+        {index >= 0 ? <span className="quiet">{time}</span> : aside}
       </header>
       <ul className={classes.figures}>
         {lines.map((line) => (
@@ -94,7 +91,7 @@ export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
           aria-valuemin={0}
           aria-valuemax={times.length - 1}
           aria-valuenow={index < 0 ? times.length - 1 : index}
-          aria-valuetext={`${clock(times.at(index)! * 1_000)}: ${lines.map((line) => `${line.label} ${format(figureOf(line))}`).join(', ')}`}
+          aria-valuetext={`${time}: ${lines.map((line) => `${line.label} ${format(figureOf(line))}`).join(', ')}`}
           onKeyDown={onKeyDown}
           onBlur={() => setCursor(undefined)}
         >

@@ -7,7 +7,8 @@ import 'uplot/dist/uPlot.min.css'
 import { clock } from '~/domain/figures'
 import type { Look, PlotProps } from './Chart'
 import { setCursor } from './cursor'
-import { ticksOf } from './series'
+import { labelsOf, markersWithin } from './markers'
+import { ticksOf, untilNow } from './series'
 
 const FONT_PX = 11.5
 const MARKER_ROOM = 20
@@ -36,28 +37,26 @@ const LOOKS: Record<Look, () => uPlot.Series> = {
 
 /** The axis begins with the period of the first point, which may have a marker. */
 const startOf = ([first, second]: number[]) => 2 * first! - second!
+const endOf = ({ data: [times] }: uPlot) => times[times.length - 1]!
 
-/** Draws a line at each marker. The newest come first, and a label that would cover another is left out. */
+/** Draws a line at each marker. The line of a label reaches up to it. */
 function drawMarkers(plot: uPlot, { markers, times }: PlotProps) {
   const { ctx, bbox } = plot
   const pixel = uPlot.pxRatio
-  let free = Infinity
+  const placed = markersWithin(markers, startOf(times), times[0]!).map(({ time, label }) => ({
+    x: Math.round(plot.valToPos(Math.min(time, endOf(plot)), 'x', true)),
+    label,
+  }))
   ctx.save()
   Object.assign(ctx, { font: `${FONT_PX * pixel}px ${token('font')}`, textAlign: 'left', textBaseline: 'top' })
-  for (const { at, label } of markers.toReversed()) {
-    const time = Math.min(Date.parse(at) / 1_000, times.at(-1)!)
-    if (time < startOf(times)) continue
-    const x = Math.round(plot.valToPos(time, 'x', true))
-    const width = ctx.measureText(label).width + 5 * pixel
-    const [left, right] = x - width < bbox.left ? [x + 5 * pixel, x + width] : [x - width, x]
-    const top = right < free ? 2 * pixel : bbox.top
-    ctx.fillStyle = token('text-3')
+  const labels = labelsOf(placed, bbox.left, (text) => ctx.measureText(text).width)
+  ctx.fillStyle = token('text-3')
+  for (const { x } of placed) {
+    const top = labels.some((label) => label.x === x) ? 2 * pixel : bbox.top
     ctx.fillRect(x, top, pixel, bbox.top + bbox.height - top)
-    if (right >= free) continue
-    ctx.fillStyle = token('text-2')
-    ctx.fillText(label, left, 3 * pixel)
-    free = Math.min(left, x) - 6 * pixel
   }
+  ctx.fillStyle = token('text-2')
+  for (const { text, left } of labels) ctx.fillText(text, left, 3 * pixel)
   ctx.restore()
 }
 
@@ -87,7 +86,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
     padding: [MARKER_ROOM, 18, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
-    scales: { x: { range: [startOf(times), times.at(-1)!] }, y: { range: [0, Math.max(most, ticks.at(-1)!)] } },
+    scales: { x: { range: (plot) => [startOf(times), endOf(plot)] }, y: { range: [0, Math.max(most, ticks.at(-1)!)] } },
     axes: [
       {
         ...axis,
@@ -118,10 +117,8 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
 }
 
 /** Failed items are drawn only where there are some, so that a red line always means a loss. */
-const dataOf = ({ times, lines }: PlotProps): uPlot.AlignedData => [
-  times,
-  ...lines.map(({ look, values }) => (look === 'lost' ? values.map((value) => value || null) : values)),
-]
+const columnsOf = ({ lines }: PlotProps) =>
+  lines.map(({ look, values }) => (look === 'lost' ? values.map((value) => value || null) : values))
 
 export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number }) {
   // The area of a loss must not cover a line.
@@ -131,12 +128,13 @@ export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number
   const frame = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot>(undefined)
   const scheme = useComputedColorScheme()
-  const content = JSON.stringify([dataOf(props), props.markers])
+  const content = JSON.stringify([props.times, columnsOf(props), props.markers])
   useEffect(() => {
     if (!width) return
     // The colours of a new scheme are in the document only after this effect.
     const request = requestAnimationFrame(() => {
-      const drawn = new uPlot(optionsOf(props, width), dataOf(props), frame.current!)
+      const data: uPlot.AlignedData = [untilNow(props.times, Date.now()), ...columnsOf(props)]
+      const drawn = new uPlot(optionsOf(props, width), data, frame.current!)
       drawn.over.addEventListener('pointermove', ({ offsetX }) => setCursor(props.times[drawn.posToIdx(offsetX)]))
       drawn.over.addEventListener('pointerleave', () => setCursor(undefined))
       plot.current?.destroy()
@@ -146,7 +144,8 @@ export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number
   }, [content, width, scheme])
   useEffect(() => () => plot.current?.destroy(), [])
   useEffect(() => {
-    plot.current?.setCursor({ left: cursor === undefined ? -10 : plot.current.valToPos(cursor, 'x'), top: 0 })
+    const drawn = plot.current
+    drawn?.setCursor({ left: cursor === undefined ? -10 : drawn.valToPos(Math.min(cursor, endOf(drawn)), 'x'), top: 0 })
   }, [cursor])
   return <div ref={useMergedRef(ref, frame)} />
 }

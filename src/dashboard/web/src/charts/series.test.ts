@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { signals } from '~/domain/flow-samples'
-import { ticksOf, timesOf, valuesOf } from './series'
+import { ticksOf, timesOf, untilNow, valuesOf } from './series'
 
 const seriesAt = (...minutes: number[]) => ({
   step_seconds: 60,
@@ -19,6 +19,11 @@ it('aligns series, and leaves a gap for a missing minute', () => {
   expect(times).toEqual([120, 180, 240, 300])
   expect(valuesOf(one, times, (point) => point.memory_bytes)).toEqual([1, null, 3, null])
   expect(timesOf(seriesAt())).toEqual([])
+})
+
+it('draws no point in the future, and keeps the order under a slow clock', () => {
+  const last = (now: number) => untilNow([120, 180], now * 1_000)[1]
+  expect([last(150), last(500), last(0)]).toEqual([150, 180, 121])
 })
 
 it('starts every axis at zero, with round marks', () => {

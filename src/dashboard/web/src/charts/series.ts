@@ -15,6 +15,12 @@ export function timesOf(...series: FlowSeries[]): number[] {
   return Array.from({ length: (Math.max(...periods) - first) / step + 1 }, (_, index) => first + index * step)
 }
 
+/** Returns the times at which the points are drawn. The last period may still run, and its point then stands at now. */
+export const untilNow = (times: number[], nowMs: number) =>
+  times.map((time, index) =>
+    index === times.length - 1 ? Math.min(time, Math.max(nowMs / 1_000, (times[index - 1] ?? 0) + 1)) : time,
+  )
+
 /** Returns one value for each time. A period without a point is a gap, and not a zero. */
 export function valuesOf(series: FlowSeries, times: number[], value: (point: FlowPoint) => number | null): Values {
   const step = times.length > 1 ? times[1]! - times[0]! : Math.max(1, series.step_seconds)

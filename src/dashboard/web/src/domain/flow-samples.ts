@@ -1,5 +1,6 @@
-/** Builds answers of `GET /flow` for unit tests. All their traffic is logs. */
-import type { FleetFlow, Rates } from '~/api/types'
+/** Builds flows and rollouts for unit tests. All their traffic is logs. */
+import type { FleetFlow, Rates, Rollout, RolloutData } from '~/api/types'
+import type { HeldRollout } from './data-gate'
 
 const AGENTS = { total: 2, reporting: 2, losing: 0, off: 0 }
 
@@ -41,3 +42,43 @@ export const fleet = (parts: Partial<FleetFlow>, logs = rates()): FleetFlow => (
   missing_nodes: [],
   ...parts,
 })
+
+export const version = (number: number) => ({ name: 'edge', version: number, hash: `hash-${number}` })
+
+const side = (now: Partial<Rates>) => ({
+  agents: 2,
+  active: 2,
+  losing: 0,
+  examples: [],
+  memory_bytes: null,
+  signals: signals({ accepted: 100, queue_share: 0, ...now }),
+  before: null,
+})
+
+/** The agents on the new version delivered everything before. Without `old`, no agent runs the old version. */
+export const evidence = (
+  verdict: RolloutData['verdict'],
+  now: Partial<Rates> = {},
+  old: Partial<Rates> | null = { sent: 100 },
+): RolloutData => ({
+  verdict,
+  text: '',
+  at: '',
+  place: null,
+  signal: verdict === 'ok' ? null : 'logs',
+  new: { ...side(now), before: signals({ accepted: 100, sent: 100 }) },
+  old: old ? side(old) : { ...side({ accepted: 0 }), agents: 0, active: 0 },
+})
+
+/** A rollout of edge@2 to dev that the data gate has paused. */
+export const paused = (data: RolloutData, parts: Partial<Rollout> = {}) =>
+  ({
+    id: '7',
+    group: 'dev',
+    from: version(1),
+    to: version(2),
+    state: 'paused',
+    gate: 'data',
+    ...parts,
+    data,
+  }) as HeldRollout

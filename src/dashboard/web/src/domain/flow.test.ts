@@ -1,22 +1,22 @@
 import { expect, it } from 'vitest'
-import { balanceOf, flowText, signalTone, worstSignal } from './flow'
-import { edge, fleet, rates } from './flow-samples'
+import { balanceOf, flowText, signalTone, surplusName, worstSignal } from './flow'
+import { edge, evidence, fleet, paused, rates } from './flow-samples'
 
 it('names the share and the place of a loss, and opens on its signal', () => {
   const flow = fleet({ edges: [edge('edge', 'backend:443', 75, 25)] }, rates({ accepted: 100, sent: 75, failed: 25 }))
   flow.signals.traces = rates({ accepted: 5, sent: 5 })
-  expect(flowText(flow)).toBe('25\u00a0% of all log records are lost, between edge and backend:443. Traces arrive.')
-  expect(worstSignal((signal) => signalTone(flow, signal))).toBe('logs')
+  expect(flowText(flow, [])).toBe('25\u00a0% of all log records are lost, between edge and backend:443. Traces arrive.')
+  expect(worstSignal((signal) => signalTone(flow, [], signal))).toBe('logs')
 })
 
 it('reports an exporter that still retries, although nothing has failed', () => {
-  const flow = fleet({ edges: [{ ...edge('edge', 'backend:443', 0), losing: 2 }] }, rates({ accepted: 100 }))
-  expect(flowText(flow)).toBe('Some log records do not arrive, between edge and backend:443.')
+  const flow = fleet({ edges: [{ ...edge('edge', 'backend:443', 50), losing: 2 }] }, rates({ accepted: 100, sent: 50 }))
+  expect(flowText(flow, [])).toBe('Some log records do not arrive, between edge and backend:443.')
 })
 
 it('calls neither old figures nor silence fine', () => {
   const flow = fleet({}, rates({ accepted: 1, sent: 1 }))
-  expect([signalTone(flow, 'logs'), signalTone(flow, 'logs', true), signalTone(flow, 'traces')]).toEqual([
+  expect([signalTone(flow, [], 'logs'), signalTone(flow, [], 'logs', true), signalTone(flow, [], 'traces')]).toEqual([
     'ok',
     'off',
     'off',
@@ -25,8 +25,40 @@ it('calls neither old figures nor silence fine', () => {
 
 it('balances a sum with waiting or copied items, but ignores noise', () => {
   expect([40, 200, 99].map((sent) => balanceOf(rates({ accepted: 100, sent })))).toEqual([
-    { undelivered: 60, copied: 0 },
-    { undelivered: 0, copied: 100 },
-    { undelivered: 0, copied: 0 },
+    { undelivered: 60, surplus: 0 },
+    { undelivered: 0, surplus: 100 },
+    { undelivered: 0, surplus: 0 },
   ])
+})
+
+it('calls an outage total, whether its items wait or fail, and a share of failures a lower bound', () => {
+  const text = (sent: number, failed: number) =>
+    flowText(
+      fleet({ edges: [{ ...edge('edge', 'b:1', sent, failed), losing: 2 }] }, rates({ accepted: 100, sent, failed })),
+      [],
+    )
+  for (const failed of [0, 2, 100])
+    expect(text(0, failed)).toBe('No log records arrive; they stop between edge and b:1.')
+  expect(text(50, 2)).toBe('At least 2\u00a0% of all log records are lost, between edge and b:1.')
+})
+
+it('does not say that a signal arrives while the data gate blames a rollout for its loss', () => {
+  const flow = fleet({}, rates({ accepted: 80, filtered: 40, sent: 40 }))
+  const view = (verdict: 'losing' | 'suspect' | 'backend') => {
+    const held = [paused(evidence(verdict))]
+    return [signalTone(flow, held, 'logs'), flowText(flow, held)]
+  }
+  expect(view('losing')).toEqual(['bad', 'The rollout of edge@2 to dev loses log records.'])
+  expect(view('suspect')).toEqual(['warn', 'The rollout of edge@2 to dev may lose log records.'])
+  expect(view('backend')).toEqual(['ok', 'Logs arrive.'])
+})
+
+it('says so if everything is filtered, and does not call that fine', () => {
+  const flow = fleet({}, rates({ accepted: 80, filtered: 80 }))
+  expect([signalTone(flow, [], 'logs'), flowText(flow, [])]).toEqual(['off', 'All log records are filtered.'])
+})
+
+it('speaks of copies only if a group has several targets', () => {
+  const name = (from: string) => surplusName(fleet({ edges: [edge('a', 'x:1', 1), edge(from, 'y:1', 1)] }), 'logs')
+  expect([name('b'), name('a')]).toEqual(['From queues', 'Copied or from queues'])
 })

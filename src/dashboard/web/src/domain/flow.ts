@@ -8,8 +8,9 @@ import {
 } from '@tabler/icons-react'
 import type { FleetFlow, FlowAgents, FlowState, Rates, Signal } from '~/api/types'
 import type { StateView } from './agent-state'
-import { ratio, share } from './figures'
-import { agents, capitalize, count, listed } from './format'
+import { blamedFor, verdictView, type HeldRollout } from './data-gate'
+import { ratio, share, sum } from './figures'
+import { agents, capitalize, count, listed, versionName } from './format'
 import type { Tone } from './tones'
 
 export const SIGNALS: Signal[] = ['traces', 'metrics', 'logs']
@@ -55,15 +56,24 @@ export const hasTraffic = ({ accepted, refused, sent, failed }: Rates) => accept
 export function ratesTone(rates: Rates, isLosing: boolean, isOld: boolean): Tone {
   if (isLosing || rates.failed > 0) return 'bad'
   if (rates.refused > 0 || (rates.queue_share ?? 0) >= QUEUE_WARNING) return 'warn'
-  return hasTraffic(rates) && !isOld ? 'ok' : 'off'
+  return rates.sent > 0 && !isOld ? 'ok' : 'off'
 }
 
 /** The edges on which a signal is lost, with the largest loss first. */
 const lossesOf = ({ edges }: FleetFlow, signal: Signal) =>
   edges.filter((edge) => edge.signal === signal && edge.failed + edge.losing > 0).sort((a, b) => b.failed - a.failed)
 
-export const signalTone = (flow: FleetFlow, signal: Signal, isOld = false) =>
-  ratesTone(flow.signals[signal], lossesOf(flow, signal).length > 0, isOld)
+const losesAnywhere = (flow: FleetFlow, signal: Signal) =>
+  flow.signals[signal].failed > 0 || lossesOf(flow, signal).length > 0
+
+/** Adds the finding of the data gate to the tone that the rates of a signal have. */
+export function gatedTone(tone: Tone, held: HeldRollout[], signal: Signal): Tone {
+  const blamed = blamedFor(held, signal)
+  return blamed && tone !== 'bad' ? verdictView(blamed.data).tone : tone
+}
+
+export const signalTone = (flow: FleetFlow, held: HeldRollout[], signal: Signal, isOld = false) =>
+  gatedTone(ratesTone(flow.signals[signal], losesAnywhere(flow, signal), isOld), held, signal)
 
 const WORST_FIRST: Tone[] = ['bad', 'warn', 'ok', 'off']
 
@@ -71,26 +81,36 @@ const WORST_FIRST: Tone[] = ['bad', 'warn', 'ok', 'off']
 export const worstSignal = (toneOf: (signal: Signal) => Tone) =>
   SIGNALS.toSorted((a, b) => WORST_FIRST.indexOf(toneOf(a)) - WORST_FIRST.indexOf(toneOf(b)))[0]!
 
-/** Returns a clause such as "7.5 % of all log records are lost", if the signal is lost anywhere. */
-export function lossClause(flow: FleetFlow, signal: Signal) {
-  if (signalTone(flow, signal) !== 'bad') return undefined
-  const { accepted, sent, failed } = flow.signals[signal]
-  const lost = ratio(failed, Math.max(accepted, sent + failed))
-  return lost ? `${share(lost)} of all ${ITEMS[signal]} are lost` : `some ${ITEMS[signal]} do not arrive`
+/** Returns a clause such as "7.5 % of all log records are lost", if the rates or the data gate show a loss. */
+export function lossClause(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
+  const [rates, items] = [flow.signals[signal], ITEMS[signal]]
+  if (!losesAnywhere(flow, signal)) {
+    const blamed = blamedFor(held, signal)
+    const verb = blamed?.data.verdict === 'losing' ? 'loses' : 'may lose'
+    return blamed && `the rollout of ${versionName(blamed.to)} to ${blamed.group} ${verb} ${items}`
+  }
+  if (!rates.sent) return `no ${items} arrive`
+  const lost = ratio(rates.failed, Math.max(rates.accepted, rates.sent + rates.failed))
+  if (!lost) return `some ${items} do not arrive`
+  return `${balanceOf(rates).undelivered ? 'at least ' : ''}${share(lost)} of all ${items} are lost`
+}
+
+function problemOf(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
+  const { sent, refused, filtered } = flow.signals[signal]
+  const [clause, [edge, ...others]] = [lossClause(flow, held, signal), lossesOf(flow, signal)]
+  const place =
+    edge && `${sent ? ',' : '; they stop'} ${others.length ? 'mostly ' : ''}between ${edge.from} and ${edge.to}`
+  if (clause) return `${capitalize(clause)}${place ?? ''}.`
+  if (refused > 0) return `Some ${ITEMS[signal]} are refused.`
+  return !sent && filtered > 0 && !balanceOf(flow.signals[signal]).undelivered
+    ? `All ${ITEMS[signal]} are filtered.`
+    : undefined
 }
 
 /** Says whether the data arrives, and where it is lost. */
-export function flowText(flow: FleetFlow): string {
-  const problems = SIGNALS.flatMap((signal) => {
-    const [clause, [edge, ...others]] = [lossClause(flow, signal), lossesOf(flow, signal)]
-    const place = edge ? `, ${others.length ? 'mostly ' : ''}between ${edge.from} and ${edge.to}` : ''
-    if (clause) return `${capitalize(clause)}${place}.`
-    return flow.signals[signal].refused > 0 ? `Some ${ITEMS[signal]} are refused.` : []
-  })
-  const arriving = SIGNALS.filter((signal) => {
-    const { sent, refused } = flow.signals[signal]
-    return sent > 0 && !refused && !lossClause(flow, signal)
-  })
+export function flowText(flow: FleetFlow, held: HeldRollout[]): string {
+  const problems = SIGNALS.flatMap((signal) => problemOf(flow, held, signal) ?? [])
+  const arriving = SIGNALS.filter((signal) => flow.signals[signal].sent > 0 && !problemOf(flow, held, signal))
   const rest = arriving.length ? [`${capitalize(listed(arriving))} arrive.`] : []
   return [...problems, ...rest].join(' ') || 'No data is delivered.'
 }
@@ -100,9 +120,31 @@ export const coverageText = ({ reporting, total }: FlowAgents) =>
     ? `All ${agents(total)} report`
     : `${count(reporting)} of ${agents(total)} ${total === 1 ? 'reports' : 'report'}`
 
-/** The terms that make received and delivered add up: items that wait or vanish, and items that are sent twice. */
+/** The terms that make received and delivered add up: items that wait or vanish, and items that leave in excess. */
 export function balanceOf({ accepted, sent, filtered, failed }: Rates) {
   const rest = accepted - sent - filtered - failed
   const isReal = Math.abs(rest) > accepted * NOISE
-  return { undelivered: isReal ? Math.max(0, rest) : 0, copied: isReal ? Math.max(0, -rest) : 0 }
+  return { undelivered: isReal ? Math.max(0, rest) : 0, surplus: isReal ? Math.max(0, -rest) : 0 }
+}
+
+/** Names the items that leave in excess of those received. Only a group with several targets can make copies. */
+export function surplusName({ edges }: FleetFlow, signal: Signal) {
+  const senders = edges.filter((edge) => edge.signal === signal).map(({ region, from }) => `${region} ${from}`)
+  return new Set(senders).size < senders.length ? 'Copied or from queues' : 'From queues'
+}
+
+/**
+ * Returns the items per second that wait for the target of an edge. No metric counts them, so they are the items that
+ * the group has not passed on, up to the part of the agents that lose data there.
+ */
+export function stuckOn({ groups, edges }: FleetFlow, { from, region, signal, losing }: FleetFlow['edges'][number]) {
+  const group = groups.find((one) => one.name === from && one.region === region)
+  if (!group || !losing) return 0
+  const rates = group.signals[signal]
+  const siblings = edges.filter((edge) => edge.from === from && edge.region === region && edge.signal === signal)
+  const passing = Math.max(0, rates.accepted - rates.filtered)
+  return Math.min(
+    (balanceOf(rates).undelivered * losing) / sum(siblings, (edge) => edge.losing),
+    (passing * losing) / Math.max(losing, group.agents.reporting),
+  )
 }

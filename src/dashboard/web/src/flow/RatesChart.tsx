@@ -1,15 +1,10 @@
-import type { FlowSeries, Rates, Signal, VersionMarker } from '~/api/types'
-import { Chart, type Marker } from '~/charts/Chart'
+import type { FlowSeries, Rates, Signal } from '~/api/types'
+import { Chart } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
 import { rate } from '~/domain/figures'
 import { ITEMS } from '~/domain/flow'
-import { capitalize, versionName } from '~/domain/format'
-
-const changeOf = ({ from, to }: VersionMarker) =>
-  from?.name === to.name && from.version !== to.version ? `${versionName(from)} → ${to.version}` : versionName(to)!
-
-export const markersOf = ({ markers }: FlowSeries, isShort = false): Marker[] =>
-  markers.map((marker) => ({ at: marker.at, label: isShort ? versionName(marker.to)! : changeOf(marker) }))
+import { capitalize } from '~/domain/format'
+import { markersOf } from './markers'
 
 /** The received, sent and failed items of one signal over time. */
 export function RatesChart({ series, signal }: { series: FlowSeries; signal: Signal }) {

@@ -11,7 +11,7 @@ interface Props {
   children: string
 }
 
-/** Text with the icon of a tone, inside a drawing. Filtering is intended, so it has a funnel and no colour. */
+/** Text with the icon of a tone, inside a drawing. Filtering is usually intended, so it has a funnel and no colour. */
 export const Tag = ({ x, y, tone, children }: Props) => (
   <g className={classes.tag} data-tone={tone === 'filtered' ? 'off' : tone} transform={`translate(${x} ${y - 11.5})`}>
     <g aria-hidden>

@@ -1,18 +1,37 @@
+import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
-import type { AgentFlow, FlowPoint, Signal } from '~/api/types'
+import { agentHistoryQuery } from '~/api/agents'
+import { rolloutsQuery } from '~/api/rollouts'
+import { SCOPE } from '~/api/scope'
+import type { Agent, AgentFlow, FlowPoint, FlowSeries, Signal } from '~/api/types'
 import { Chart } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
+import { hasReached, type HeldRollout } from '~/domain/data-gate'
 import { bytes, cores, share } from '~/domain/figures'
-import { ratesTone, worstSignal } from '~/domain/flow'
-import { markersOf, RatesChart } from '~/flow/RatesChart'
+import { gatedTone, ratesTone, worstSignal } from '~/domain/flow'
+import type { HistoryEvent } from '~/domain/history'
+import { markersOf } from '~/flow/markers'
+import { RatesChart } from '~/flow/RatesChart'
 import { SignalSwitch } from '~/flow/SignalSwitch'
 import { Section } from '~/ui/Section'
+import { withApplied } from './version-changes'
 import classes from './AgentCharts.module.css'
 
-export function AgentCharts({ flow: { state, signals, exporters, series } }: { flow: AgentFlow }) {
+/** Adds the agent's earlier changes of version to its series. The history of another cluster cannot be read. */
+function useMarked({ instance_uid, group }: Agent, series: FlowSeries): FlowSeries {
+  const enabled = !SCOPE && group !== null
+  const events = useQuery({ ...agentHistoryQuery(instance_uid, 'config_status'), enabled }).data?.items ?? []
+  const rollouts = useInfiniteQuery({ ...rolloutsQuery({ group: group ?? '' }), enabled }).data ?? []
+  return { ...series, markers: withApplied(series.markers, events as HistoryEvent[], rollouts) }
+}
+
+export function AgentCharts({ agent, flow, held }: { agent: Agent; flow: AgentFlow; held: HeldRollout[] }) {
+  const { state, signals, exporters } = flow
+  const series = useMarked(agent, flow.series)
+  const own = held.filter((rollout) => hasReached(rollout, agent))
   const toneOf = (signal: Signal) => {
     const isLosing = exporters.some((exporter) => exporter.signal === signal && exporter.losing)
-    return signals ? ratesTone(signals[signal], isLosing, state === 'no_telemetry') : 'off'
+    return gatedTone(signals ? ratesTone(signals[signal], isLosing, state === 'no_telemetry') : 'off', own, signal)
   }
   const [signal, setSignal] = useState(worstSignal(toneOf))
   const times = timesOf(series)

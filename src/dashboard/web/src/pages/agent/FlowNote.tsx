@@ -1,16 +1,16 @@
 import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { agentFlowQuery } from '~/api/flow'
+import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
+import { isHeld } from '~/domain/data-gate'
 import { versionName } from '~/domain/format'
 import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
 import { Time } from '~/ui/Time'
+import { changeBefore } from './version-changes'
 import classes from './Diagnosis.module.css'
-
-/** A loss shows only in the reports after a change, so a change that lies this far before it may be its cause. */
-const CAUSE_MS = 300_000
 
 /** Explains why an agent loses data, or why its figures are missing or old. */
 export function FlowNote({ agent }: { agent: Agent }) {
@@ -33,10 +33,9 @@ export function FlowNote({ agent }: { agent: Agent }) {
 
 function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { agent: Agent; flow: AgentFlow }) {
   const exporter = exporters.find(({ losing }) => losing)
-  const change = series.markers.findLast(({ at }) => {
-    const delay = Date.parse(losing_since ?? '') - Date.parse(at)
-    return delay >= 0 && delay < CAUSE_MS
-  })
+  const recent = changeBefore(series.markers, losing_since)
+  const rollout = useQuery({ ...rolloutQuery(recent?.rollout ?? ''), enabled: Boolean(recent) }).data
+  const change = rollout && rollout.data?.verdict !== 'backend' ? recent : undefined
   return (
     <Note tone="bad" title={<Coded text={reason ?? 'The agent loses data.'} />}>
       <p>
@@ -63,7 +62,7 @@ function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { ag
         <Link className="link" to="/flow" search={{ signal: exporter?.signal, focus: agent.group ?? undefined }}>
           Show in Flow
         </Link>
-        {change && (
+        {change && rollout && !isHeld(rollout) && (
           <Link className="link" to="/rollouts/$id" params={{ id: change.rollout }}>
             Show rollout
           </Link>

@@ -131,7 +131,7 @@ function Loss({ row: { id, x, loss }, graph }: { row: PlacedRow; graph: Graph })
         rx={1}
       />
       <Tag x={x - STOP + 7} y={loss.y + Math.max(loss.height / 2 + 4.5, 9)} tone="bad">
-        {loss.failed ? `${rate(loss.failed)} failed` : 'stuck'}
+        {loss.failed > loss.stuck ? `${rate(loss.failed)} failed` : 'stuck'}
       </Tag>
     </Link>
   )

@@ -28,7 +28,7 @@ function detailOf(row: PlacedRow, isDestination: boolean): { text: string; tone?
   if (!isDestination)
     return { text: reporting < row.agents ? `${count(reporting)} of ${agents(row.agents)} report` : agents(row.agents) }
   if (loss) {
-    const what = loss.failed ? `${share(loss.failed / (row.rate + loss.failed))} fail` : 'Not delivered'
+    const what = loss.failed > loss.stuck ? `${share(loss.failed / (row.rate + loss.failed))} fail` : 'Not delivered'
     return { tone: 'bad', text: loss.losing ? `${what}, on ${agents(loss.losing)}` : what }
   }
   if (queue >= QUEUE_WARNING) return { tone: 'warn', text: `A queue is ${share(queue)} full` }

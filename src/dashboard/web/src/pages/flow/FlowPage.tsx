@@ -5,18 +5,19 @@ import { Link } from '@tanstack/react-router'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
 import type { FleetFlow } from '~/api/types'
+import type { HeldRollout } from '~/domain/data-gate'
 import { clock } from '~/domain/figures'
 import { coverageText, flowText, hasTraffic, isStale, SIGNALS, signalTone, worstSignal } from '~/domain/flow'
 import { capitalize, count } from '~/domain/format'
-import { RatesChart } from '~/flow/RatesChart'
+import { GateNote, useHeldRollouts } from '~/flow/GateNote'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
-import { Section } from '~/ui/Section'
 import tabs from '~/ui/Tabs.module.css'
 import { useNow } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 import { FocusField } from './FocusField'
 import { Caveats, NoReports, NoTraffic } from './Gaps'
+import { History, StoredHistory } from './History'
 import { Paths } from './Paths'
 import { Silent } from './Silent'
 import { Totals } from './Totals'
@@ -31,14 +32,15 @@ export function FlowPage() {
   const { range, change } = useView()
   const query = useQuery(flowQuery({ since: range.since }))
   const flow = query.data
+  const held = useHeldRollouts()
   const isOld = isStale(flow?.at ?? null, useNow())
   const isShown = flow && hasFigures(flow)
   return (
     <Page
       title="Flow"
       lead={
-        isShown && !isOld
-          ? `${flowText(flow)}${range.since ? ` Rates are means over the ${range.period}.` : ''}`
+        isShown && held && !isOld
+          ? `${flowText(flow, held)}${range.since ? ` Rates are means over the ${range.period}.` : ''}`
           : 'The data that collectors receive, send and lose.'
       }
       actions={
@@ -56,9 +58,19 @@ export function FlowPage() {
     >
       <Loaded query={query} rows={12}>
         {(found) => (
-          <div className={classes.stack} data-stale={isOld || undefined}>
+          <div className={classes.stack} aria-busy={!held} data-stale={isOld || undefined}>
             <Caveats flow={found} isOld={isOld} />
-            {isShown ? <Signals flow={found} isOld={isOld} /> : <NoReports flow={found} />}
+            {held?.map((rollout) => (
+              <GateNote key={`${rollout.region} ${rollout.id}`} rollout={rollout} />
+            ))}
+            {isShown ? (
+              held && <Signals flow={found} held={held} isOld={isOld} />
+            ) : (
+              <>
+                <NoReports flow={found} />
+                <StoredHistory series={found.series} />
+              </>
+            )}
           </div>
         )}
       </Loaded>
@@ -66,10 +78,10 @@ export function FlowPage() {
   )
 }
 
-function Signals({ flow, isOld }: { flow: FleetFlow; isOld: boolean }) {
+function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; isOld: boolean }) {
   const view = useView()
   // A refresh must not switch the signal under the reader.
-  const [worst] = useState(() => worstSignal((signal) => signalTone(flow, signal)))
+  const [worst] = useState(() => worstSignal((signal) => signalTone(flow, held, signal)))
   const signal = view.signal ?? worst
   const [showsSilent, { toggle }] = useDisclosure(false)
   const others = flow.agents.total - flow.agents.reporting
@@ -87,7 +99,7 @@ function Signals({ flow, isOld }: { flow: FleetFlow; isOld: boolean }) {
                 replace
                 aria-current={name === signal ? 'page' : undefined}
               >
-                <Toned tone={signalTone(flow, name, isOld)}>{capitalize(name)}</Toned>
+                <Toned tone={signalTone(flow, held, name, isOld)}>{capitalize(name)}</Toned>
               </Link>
             ))}
           </nav>
@@ -103,20 +115,14 @@ function Signals({ flow, isOld }: { flow: FleetFlow; isOld: boolean }) {
         {showsSilent && others > 0 && <Silent flow={flow} />}
         {hasTraffic(flow.signals[signal]) ? (
           <>
-            <Totals rates={flow.signals[signal]} />
+            <Totals flow={flow} signal={signal} />
             <Paths key={signal} flow={flow} signal={signal} isOld={isOld} />
           </>
         ) : (
           <NoTraffic flow={flow} signal={signal} />
         )}
       </div>
-      {flow.series.points.some(({ signals }) => hasTraffic(signals[signal])) && (
-        <Section title={capitalize(view.range.period)} aside="All groups">
-          <div className={classes.chart}>
-            <RatesChart series={flow.series} signal={signal} />
-          </div>
-        </Section>
-      )}
+      <History series={flow.series} signal={signal} />
     </>
   )
 }

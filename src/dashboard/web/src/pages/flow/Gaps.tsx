@@ -48,9 +48,10 @@ export function NoReports({ flow }: { flow: FleetFlow }) {
     )
   }
   const isStarting = flow.silent[0]?.cause === 'starting'
+  const due = `The ${flow.series.points.length ? 'next' : 'first'} report is due in about a minute`
   return (
     <div>
-      <Empty title={isStarting ? 'The first report is due in about a minute' : 'No agent reports its metrics'}>
+      <Empty title={isStarting ? due : 'No agent reports its metrics'}>
         The agents may deliver their data, but Ampora cannot tell.
       </Empty>
       <Silent flow={flow} />

@@ -1,12 +1,16 @@
-import type { Rates } from '~/api/types'
+import type { FleetFlow, Signal } from '~/api/types'
 import { rate } from '~/domain/figures'
-import { balanceOf } from '~/domain/flow'
+import { balanceOf, surplusName } from '~/domain/flow'
 import { Swatch, type Outcome } from '~/flow/RatesBar'
 import classes from './FlowPage.module.css'
 
-/** The sum of all groups, which is also the legend of the diagram. Refused items are outside it. */
-export function Totals({ rates }: { rates: Rates }) {
-  const { undelivered, copied } = balanceOf(rates)
+/**
+ * The sum of all groups, which is also the legend of the diagram. Refused items are outside it. The sum is approximate,
+ * because an item may be received in one period and sent in the next.
+ */
+export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
+  const rates = flow.signals[signal]
+  const { undelivered, surplus } = balanceOf(rates)
   const term = (sign: string, label: string, value: number, outcome?: Outcome, about?: string) => (
     <span title={about}>
       {sign && <span className={classes.sign}>{sign}</span>}
@@ -17,9 +21,9 @@ export function Totals({ rates }: { rates: Rates }) {
   return (
     <p className={classes.totals}>
       {term('', 'Received', rates.accepted)}
-      {copied > 0 && term('+', 'Copied', copied, undefined, 'Several exporters send the same items, or queues drain.')}
-      {term('=', 'Delivered', rates.sent, 'sent')}
-      {term('+', 'Filtered on purpose', rates.filtered, 'filtered')}
+      {surplus > 0 && term('+', surplusName(flow, signal), surplus)}
+      {term('≈', 'Delivered', rates.sent, 'sent')}
+      {term('+', 'Filtered', rates.filtered, 'filtered')}
       {term('+', 'Failed', rates.failed, 'failed')}
       {undelivered > 0 &&
         term(

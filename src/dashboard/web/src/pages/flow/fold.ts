@@ -55,5 +55,6 @@ const merged = (links: Link[]) =>
     ...same[0]!,
     sent: sum(same, ({ sent }) => sent),
     failed: sum(same, ({ failed }) => failed),
+    stuck: sum(same, ({ stuck }) => stuck),
     losing: sum(same, ({ losing }) => losing),
   }))

@@ -1,7 +1,7 @@
 /** The groups and destinations of one signal, and the links between them. */
 import type { FleetFlow, Signal } from '~/api/types'
 import { sum } from '~/domain/figures'
-import { hasTraffic, NOISE, QUEUE_WARNING } from '~/domain/flow'
+import { hasTraffic, NOISE, QUEUE_WARNING, stuckOn } from '~/domain/flow'
 
 export interface Row {
   id: string
@@ -26,6 +26,8 @@ export interface Link {
   to: string
   sent: number
   failed: number
+  /** The items per second that wait in queues, while exporters retry. */
+  stuck: number
   /** The agents that lose data on this link. */
   losing: number
 }
@@ -45,7 +47,10 @@ const idOf = (isGroup: boolean, name: string, region = '') => `${isGroup ? 'grou
 export const linksTo = ({ links }: Pick<Graph, 'links'>, id: string) => links.filter(({ to }) => to === id)
 export const linksFrom = ({ links }: Pick<Graph, 'links'>, id: string) => links.filter(({ from }) => from === id)
 
-export const widest = (links: Link[]) => links.toSorted((a, b) => b.sent + b.failed - a.sent - a.failed)[0]
+/** The items per second that take a link, whether they arrive or not. */
+export const loadOf = ({ sent, failed, stuck }: Link) => sent + failed + stuck
+
+export const widest = (links: Link[]) => links.toSorted((a, b) => loadOf(b) - loadOf(a))[0]
 
 export const hasProblem = (graph: Graph, { id, refused, queue }: Row) =>
   refused > 0 ||
@@ -54,8 +59,10 @@ export const hasProblem = (graph: Graph, { id, refused, queue }: Row) =>
 
 export function graphOf(flow: FleetFlow, signal: Signal): Graph {
   const edges = flow.edges.filter((edge) => edge.signal === signal && edge.sent + edge.failed + edge.losing > 0)
-  const links = edges.map(({ from, to, to_group, region, sent, failed, losing }): Link => {
-    return { from: idOf(true, from, region), to: idOf(to_group, to, region), sent, failed, losing }
+  const links = edges.map((edge): Link => {
+    const { from, to, to_group, region, sent, failed, losing } = edge
+    const stuck = stuckOn(flow, edge)
+    return { from: idOf(true, from, region), to: idOf(to_group, to, region), sent, failed, stuck, losing }
   })
   const linked = new Set(links.flatMap(({ from, to }) => [from, to]))
   const spansRegions = new Set(flow.groups.map(({ region }) => region)).size > 1
@@ -106,7 +113,7 @@ function withOthers(graph: Graph): Graph {
     .filter(({ kind, column }) => kind === 'group' && column > 0)
     .flatMap(({ id, rate }): Link[] => {
       const rest = rate - sum(linksTo(graph, id), ({ sent }) => sent)
-      return rest > rate * NOISE ? [{ from: OTHERS, to: id, sent: rest, failed: 0, losing: 0 }] : []
+      return rest > rate * NOISE ? [{ from: OTHERS, to: id, sent: rest, failed: 0, stuck: 0, losing: 0 }] : []
     })
   if (!links.length) return graph
   const rate = sum(links, ({ sent }) => sent)

@@ -88,3 +88,15 @@ it('folds small rows by gateway, keeps problems, and opens a fold', () => {
   expect(middles.slice(1).every((middle, index) => middle - middles[index]! >= LABEL)).toBe(true)
   expect(names(fold(graph, new Set([named(rows, '16 more groups').id])))).toContain('s2')
 })
+
+it('draws the items that are stuck as wide as if they arrived', () => {
+  const layout = (sent: number, losing: number) => {
+    const edges = [{ ...edge('edge', 'backend:443', sent), losing }]
+    return layoutOf(graphOf(fleet({ groups: [group('edge', 0, { accepted: 80, sent })], edges }), 'logs'), 1_100).rows
+  }
+  const { height } = named(layout(80, 0), 'edge')
+  expect(named(layout(0, 2), 'backend:443').loss).toMatchObject({ height, stuck: 80 })
+  expect(named(layout(40, 1), 'backend:443').loss).toMatchObject({ height: height / 2, stuck: 40 })
+  // The other agent loses nothing, so a component without figures has taken its items.
+  expect(named(layout(10, 1), 'backend:443').loss?.stuck).toBe(40)
+})

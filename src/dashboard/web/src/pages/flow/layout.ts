@@ -1,7 +1,7 @@
 /** Places the rows and bands of the diagram. All measures are pixels. */
 import { sum } from '~/domain/figures'
 import { groupBy } from '~/domain/group-by'
-import type { Graph, Link, Row } from './graph'
+import { loadOf, type Graph, type Link, type Row } from './graph'
 
 export const BAR = 6
 export const SOURCE_LABEL = 196
@@ -49,8 +49,8 @@ export interface PlacedRow extends Row {
   height: number
   /** The stub of the filtered items. */
   stub?: { y: number; height: number }
-  /** The place at which the failed items for this row stop. */
-  loss?: { y: number; height: number; failed: number; losing: number }
+  /** The place at which the failed and the stuck items for this row stop. */
+  loss?: { y: number; height: number; failed: number; stuck: number; losing: number }
 }
 
 export interface Band {
@@ -106,12 +106,12 @@ function slotsOf({ rows, links, last }: Graph): Slot[][] {
 /** The widths of bands, which are proportional to their rates. */
 function scaleOf({ rows, links }: Graph, columns: Slot[][]) {
   const through = ({ row, ins, outs }: Slot) =>
-    Math.max(...[ins, outs].map((legs) => sum(legs, ({ link }) => link.sent + link.failed))) + (row?.filtered ?? 0)
+    Math.max(...[ins, outs].map((legs) => sum(legs, ({ link }) => loadOf(link)))) + (row?.filtered ?? 0)
   const most = Math.max(...columns.map((slots) => sum(slots, through)))
   const ink = Math.min(300, 70 + 10 * (rows.length + links.length))
   const thick = (rate: number) => (rate > 0 ? Math.max(THINNEST, (rate / most) * ink) : 0)
-  // An exporter that still retries has a band, although it has counted no failure yet.
-  const failed = (link: Link) => thick(link.failed) || (link.losing > 0 ? THINNEST : 0)
+  // An exporter that still retries has a band, even if copies for other exporters hide its items.
+  const failed = (link: Link) => thick(link.failed + link.stuck) || (link.losing > 0 ? THINNEST : 0)
   return {
     thick,
     sent: (link: Link) => thick(link.sent),
@@ -201,6 +201,7 @@ function placed({ y, height, ins, outs }: Slot, row: Row, x: number, scale: Scal
     y: ins[0]?.failedEnd ?? 0,
     height: total(ins, scale.failed),
     failed: total(ins, ({ failed }) => failed),
+    stuck: total(ins, ({ stuck }) => stuck),
     losing: total(ins, ({ losing }) => losing),
   }
   return { ...row, x, y, height, stub: stub.height ? stub : undefined, loss: loss.height ? loss : undefined }

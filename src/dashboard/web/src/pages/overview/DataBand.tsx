@@ -2,10 +2,12 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { flowQuery } from '~/api/flow'
 import type { FleetFlow, Signal } from '~/api/types'
+import { blamedFor } from '~/domain/data-gate'
 import { rate } from '~/domain/figures'
 import { coverageText, hasTraffic, isStale, SIGNALS, signalTone } from '~/domain/flow'
 import { capitalize } from '~/domain/format'
 import { Failed } from '~/flow/FlowTable'
+import { useHeldRollouts } from '~/flow/GateNote'
 import { RatesBar } from '~/flow/RatesBar'
 import { Time, useNow } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
@@ -50,10 +52,12 @@ export function DataBand() {
 function SignalBar({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal; isOld: boolean }) {
   const rates = flow.signals[signal]
   const { accepted, sent, filtered, failed, refused } = rates
-  const tone = signalTone(flow, signal, isOld)
+  const held = useHeldRollouts() ?? []
+  const tone = signalTone(flow, held, signal, isOld)
   const loss = () => {
     if (failed > 0) return <Failed value={failed}> failed</Failed>
-    if (tone === 'bad') return 'some are stuck'
+    if (blamedFor(held, signal)) return 'rollout paused'
+    if (tone === 'bad') return sent ? 'some are stuck' : 'all are stuck'
     return refused > 0 ? `${rate(refused)} refused` : hasTraffic(rates) && 'none failed'
   }
   return (

@@ -4,6 +4,7 @@ import { flowQuery } from '~/api/flow'
 import type { DataSide, FlowPoint, FlowSeries, Rollout, RolloutData, Signal } from '~/api/types'
 import { Chart, LineKey, type Line } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
+import { isPausedByData } from '~/domain/data-gate'
 import { bytes, ratio, share, sum } from '~/domain/figures'
 import { worstSignal } from '~/domain/flow'
 import { agents, versionName } from '~/domain/format'
@@ -55,7 +56,7 @@ export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: R
   const start = Date.parse(opened)
   const [ofNew, ofOld] = [useSide(rollout, '=', start), useSide(rollout, '!=', start)]
   // The gate keeps the figures with which it has paused the rollout, but the loss goes on.
-  const isLive = rollout.state === 'paused' && rollout.gate === 'data' && ofNew.points.length > 0
+  const isLive = isPausedByData(rollout) && ofNew.points.length > 0
   const data = isLive ? { ...taken, new: updated(taken.new, ofNew), old: updated(taken.old, ofOld) } : taken
   const sides = [
     { label: 'new', look: 'main', version: rollout.to, evidence: data.new, series: ofNew },

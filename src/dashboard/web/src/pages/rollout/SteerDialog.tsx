@@ -4,10 +4,13 @@ import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
-import { agents } from '~/domain/format'
+import { isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
+import { agents, versionName } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
+import { Coded } from '~/ui/Coded'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
+import { Note } from '~/ui/Note'
 
 interface Texts {
   title: string
@@ -68,6 +71,7 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
   })
   const isOutdated = command === 'advance' && seen.stage !== rollout.stage
   const isUrgent = command === 'pause'
+  const objection = (command === 'resume' || command === 'advance') && isHeld(rollout) ? rollout.data : undefined
   useEffect(() => {
     if (isUrgent) mutate()
   }, [isUrgent, mutate])
@@ -75,12 +79,26 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
   return (
     <Modal opened onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
+        {objection && (
+          <Note tone={verdictView(objection).tone} title={<Coded text={sentencesOf(objection).finding} />}>
+            If you go on, the remaining agents get {versionName(rollout.to)} too.{' '}
+            {objection.verdict === 'backend'
+              ? 'They restart, and drop the data that they have queued.'
+              : 'Expect them to lose the same data.'}
+          </Note>
+        )}
         <p>{isOutdated ? 'The next stage has opened in the meantime.' : effect(rollout)}</p>
         {error && <Failure title="Nothing was changed" error={error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Close</Button>
-          <Button variant="filled" disabled={isOutdated} loading={isPending} onClick={() => mutate()}>
-            {verb}
+          <Button
+            variant="filled"
+            color={objection && 'danger'}
+            disabled={isOutdated}
+            loading={isPending}
+            onClick={() => mutate()}
+          >
+            {objection ? `${verb} anyway` : verb}
           </Button>
         </div>
       </div>

@@ -1,26 +1,36 @@
 import { Link } from '@tanstack/react-router'
 import { SCOPE } from '~/api/scope'
 import type { Rollout, RolloutData } from '~/api/types'
+import { isPausedByData, sentencesOf, verdictView } from '~/domain/data-gate'
 import { SIGNALS } from '~/domain/flow'
 import { listed, versionName } from '~/domain/format'
 import { isOpen } from '~/domain/rollout'
-import { is, printFilter } from '~/filter/terms'
+import { is, printFilter, type Term } from '~/filter/terms'
 import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
 import { Toned } from '~/ui/Toned'
-import { verdictView } from './verdicts'
+import { DeclareDrop } from './DeclareDrop'
 import classes from './RolloutPage.module.css'
 
 /** Says what follows from a verdict. */
-function consequenceOf({ state, gates, to }: Rollout, { verdict }: RolloutData) {
+function consequenceOf(rollout: Rollout, { verdict }: RolloutData) {
+  const { state, gates, to } = rollout
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
   if (verdict === 'losing') return `The agents on ${versionName(to)} keep it until you roll back.`
   if (verdict === 'backend') return 'A rollback would restart the collectors and drop the data that they have queued.'
+  if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
   const hasNoEvidence = verdict === 'too_little_traffic' || verdict === 'no_telemetry'
   return hasNoEvidence && gates?.require_data
     ? 'The plan requires data, so each stage waits for you to advance it.'
     : undefined
 }
+
+/** Selects the agents that an open rollout has reached. An agent that filters too much is not in the state `losing`. */
+const reachedBy = ({ group, to }: Rollout): Term[] => [
+  is('group', group),
+  is('configuration', versionName(to)!),
+  { key: 'config', operator: '!=', values: ['waiting'] },
+]
 
 /** The verdict of the data gate. A pass is one line. */
 export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData }) {
@@ -28,31 +38,30 @@ export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData
   const drops = SIGNALS.flatMap((signal) =>
     rollout.expected_drop?.[signal] ? `${rollout.expected_drop[signal]} % of ${signal}` : [],
   )
-  const declared = drops.length > 0 && ` The change is meant to drop ${listed(drops)}.`
-  if (tone === 'ok')
-    return (
-      <Toned tone="ok">
-        <Coded text={data.text} />
-        {declared}
-      </Toned>
+  const declared = drops.length ? ` The change is meant to drop ${listed(drops)}.` : ''
+  if (tone === 'ok') {
+    const text = <Coded text={`${data.text}${declared}`} />
+    return isPausedByData(rollout) ? (
+      <Note tone="ok" title="The data arrives again, so you can resume the rollout.">
+        {text}
+      </Note>
+    ) : (
+      <Toned tone="ok">{text}</Toned>
     )
-  const [finding, ...rest] = data.text.split(/(?<=\.) (?=[A-Z])/)
+  }
+  const { finding, rest } = sentencesOf(data)
   const [uid] = data.new.examples
-  const isCurrent = isOpen(rollout) && data.new.losing > 0
+  const isCurrent = isOpen(rollout) && rollout.state !== 'rolling_back' && data.new.losing > 0
   return (
-    <Note tone={tone} title={<Coded text={finding!} />}>
+    <Note tone={tone} title={<Coded text={finding} />} actions={!SCOPE && <DeclareDrop rollout={rollout} />}>
       <p>
-        <Coded text={rest.join(' ')} /> {consequenceOf(rollout, data)}
+        <Coded text={rest} /> {consequenceOf(rollout, data)}
         {declared}
       </p>
       <p className={classes.links}>
         {isCurrent && (
-          <Link
-            className="link"
-            to="/agents"
-            search={{ filter: printFilter([is('group', rollout.group), is('flow', 'losing')]) }}
-          >
-            Show the agents that lose data
+          <Link className="link" to="/agents" search={{ filter: printFilter(reachedBy(rollout)) }}>
+            Show the agents on {versionName(rollout.to)}
           </Link>
         )}
         {uid && (

@@ -1,26 +1,9 @@
-/** The verdicts of the data gate, and the measures that explain them. */
+/** The measures that explain a verdict of the data gate. */
 import type { DataSide, Rates, RolloutData, Signal } from '~/api/types'
+import { verdictView, type Judgement } from '~/domain/data-gate'
 import { ratio } from '~/domain/figures'
+import { balanceOf, NOISE } from '~/domain/flow'
 import type { Tone } from '~/domain/tones'
-
-export interface Judgement {
-  label: string
-  tone: Tone
-}
-
-const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
-  pending: { label: 'Data is awaited', tone: 'busy' },
-  suspect: { label: 'Data may be lost', tone: 'warn' },
-  ok: { label: 'Data arrives', tone: 'ok' },
-  losing: { label: 'Data is lost', tone: 'bad' },
-  backend: { label: 'Both versions lose data', tone: 'warn' },
-  too_little_traffic: { label: 'Too little data to judge', tone: 'off' },
-  no_telemetry: { label: 'Data is not reported', tone: 'off' },
-}
-
-/** A newer node may report an unknown verdict. */
-export const verdictView = ({ verdict }: RolloutData): Judgement =>
-  VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
 
 const isJudged = ({ verdict }: RolloutData) => ['ok', 'suspect', 'losing', 'backend'].includes(verdict)
 
@@ -46,13 +29,20 @@ const RECEIVED: Measure = {
 }
 const DELIVERED: Measure = {
   title: 'Delivered, % of received',
-  of: ({ accepted, refused, sent }) => ratio(sent, accepted + refused),
+  of: ({ accepted, refused, sent }) => {
+    const delivered = ratio(sent, accepted + refused)
+    // A batch that was received in one period may be sent in the next.
+    return delivered && delivered <= 1 + NOISE ? Math.min(1, delivered) : delivered
+  },
   isGood: true,
 }
 const FAILED: Measure = {
-  title: 'Failed or refused',
-  of: ({ accepted, refused, filtered, sent, failed }) =>
-    ratio(failed + refused, Math.max(accepted - filtered, sent + failed) + refused),
+  title: 'Failed, refused or stuck',
+  of: (rates) => {
+    const { accepted, refused, filtered, sent, failed, queue_share } = rates
+    const stuck = queue_share ? balanceOf(rates).undelivered : 0
+    return ratio(failed + refused + stuck, Math.max(accepted - filtered, sent + failed) + refused || accepted)
+  },
 }
 const QUEUE: Measure = { title: 'Fullest queue', of: ({ queue_share }) => queue_share }
 
@@ -68,16 +58,18 @@ export const figureOf = ({ of }: Measure, side: DataSide, signal: Signal) =>
 /** Two figures differ if they are further apart than this. Any difference counts in a signal that the gate blames. */
 const MARGIN = 0.2
 
+const NOT_JUDGED: Judgement = { label: 'Not judged', tone: 'off' }
+
 /** Compares one measure of the two versions. It is alarming only where the gate has found a loss. */
 export function judge(measure: Measure, data: RolloutData, signal: Signal): Judgement {
   const [ofNew, ofOld] = [figureOf(measure, data.new, signal), figureOf(measure, data.old, signal)]
-  if (!isJudged(data) || ofNew === null) return { label: 'Not judged', tone: 'off' }
+  if (!isJudged(data) || ofNew === null) return NOT_JUDGED
   const before = data.new.before?.[signal]
   const usual = measure.isGood ? ((before && measure.of(before, before.accepted)) ?? 1) : 0
   const harm = (reference: number) => (measure.isGood ? 1 - (ratio(ofNew, reference) ?? 1) : ofNew - reference)
   const tone = data.signal === signal ? verdictView(data).tone : 'off'
-  if (tone !== 'off' && data.verdict === 'backend')
-    return harm(usual) > 0 ? { label: 'Both suffer', tone } : { label: 'No worse', tone: 'ok' }
-  if (harm(ofOld ?? usual) <= (tone === 'off' ? MARGIN : 0)) return { label: 'No worse', tone: 'ok' }
+  const harmless: Judgement = ofOld === null ? NOT_JUDGED : { label: 'No worse', tone: 'ok' }
+  if (tone !== 'off' && data.verdict === 'backend') return harm(usual) > 0 ? { label: 'Both suffer', tone } : harmless
+  if (harm(ofOld ?? usual) <= (tone === 'off' ? MARGIN : 0)) return harmless
   return { label: tone === 'off' ? (measure.isGood ? 'Lower' : 'Higher') : 'Worse', tone }
 }

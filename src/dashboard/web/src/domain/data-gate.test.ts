@@ -1,0 +1,44 @@
+import { expect, it } from 'vitest'
+import type { Agent, Rates } from '~/api/types'
+import { dropToDeclare, hasReached, isHeld, sentencesOf } from './data-gate'
+import { evidence, paused, signals, version } from './flow-samples'
+
+it('holds a rollout only while the gate stops it and still objects', () => {
+  const verdicts = ['losing', 'suspect', 'backend', 'ok', 'pending'] as const
+  const held = (parts: Parameters<typeof paused>[1]) => verdicts.filter((one) => isHeld(paused(evidence(one), parts)))
+  expect(held({})).toEqual(['losing', 'suspect', 'backend'])
+  expect(held({ state: 'soaking', gate: null })).toEqual(['backend'])
+  expect([...held({ state: 'rolling_back' }), ...held({ state: 'replaced' })]).toEqual([])
+})
+
+it('takes the first sentence as the finding', () => {
+  const text = 'Exporter `otlp` fails to send logs to `example.com:443`. The old version works. Check it.'
+  expect(sentencesOf({ ...evidence('losing'), text })).toEqual({
+    finding: 'Exporter `otlp` fails to send logs to `example.com:443`.',
+    rest: 'The old version works. Check it.',
+  })
+})
+
+it('tells the canaries from the agents that wait, and from other groups', () => {
+  const reached = (group: string, number: number, why: string) =>
+    hasReached(paused(evidence('losing')), { group, config: { desired: version(number), why } } as unknown as Agent)
+  expect(reached('dev', 2, 'current')).toBe(true)
+  expect([reached('dev', 1, 'offline'), reached('dev', 2, 'waiting'), reached('prod', 2, 'current')]).not.toContain(
+    true,
+  )
+})
+
+it('proposes the drop that the gate has measured, and keeps the other declarations', () => {
+  const drop = (now: Partial<Rates>) => dropToDeclare(paused(evidence('losing', now), { expected_drop: { traces: 5 } }))
+  expect(drop({ filtered: 90, sent: 10 })).toEqual({ traces: 5, logs: 90 })
+  expect([drop({ filtered: 100 })?.logs, drop({ accepted: 0 })?.logs]).toEqual([100, 100])
+  const sampled = evidence('losing', { filtered: 90, sent: 10 })
+  sampled.new.before = signals({ accepted: 100, filtered: 50, sent: 50 })
+  expect(dropToDeclare(paused(sampled))).toEqual({ logs: 80 })
+})
+
+it('proposes no drop for a loss that a declaration does not excuse', () => {
+  for (const now of [{ failed: 100 }, { refused: 100 }, { queue_share: 0.1 }])
+    expect(dropToDeclare(paused(evidence('losing', now)))).toBeUndefined()
+  expect(dropToDeclare(paused(evidence('backend')))).toBeUndefined()
+})

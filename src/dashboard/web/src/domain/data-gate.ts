@@ -1,0 +1,67 @@
+/** The verdicts of the data gate, and the rollouts that it holds. */
+import type { Agent, DataSide, ExpectedDrop, Rollout, RolloutData, Signal } from '~/api/types'
+import { ratio } from './figures'
+import { versionName } from './format'
+import { isOpen } from './rollout'
+import type { Tone } from './tones'
+
+export interface Judgement {
+  label: string
+  tone: Tone
+}
+
+const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
+  pending: { label: 'Data is awaited', tone: 'busy' },
+  suspect: { label: 'Data may be lost', tone: 'warn' },
+  ok: { label: 'Data arrives', tone: 'ok' },
+  losing: { label: 'Data is lost', tone: 'bad' },
+  backend: { label: 'Both versions lose data', tone: 'warn' },
+  too_little_traffic: { label: 'Too little data to judge', tone: 'off' },
+  no_telemetry: { label: 'Data is not reported', tone: 'off' },
+}
+
+/** A newer node may report an unknown verdict. */
+export const verdictView = ({ verdict }: RolloutData): Judgement =>
+  VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
+
+/** Splits the text of a verdict into its first sentence, which is the finding, and the rest. */
+export function sentencesOf({ text }: RolloutData) {
+  const [finding = '', ...rest] = text.split(/(?<=\.) (?=[A-Z])/)
+  return { finding, rest: rest.join(' ') }
+}
+
+export const isPausedByData = ({ state, gate }: Rollout) => state === 'paused' && gate === 'data'
+
+export type HeldRollout = Rollout & { data: RolloutData }
+
+/** Whether the data gate keeps a rollout from going on, and still objects. */
+export function isHeld(rollout: Rollout): rollout is HeldRollout {
+  const verdict = rollout.data?.verdict
+  if (verdict === 'backend') return isOpen(rollout) && rollout.state !== 'rolling_back'
+  return isPausedByData(rollout) && (verdict === 'losing' || verdict === 'suspect')
+}
+
+/** Returns a held rollout whose new version loses a signal, or may. The rates alone do not show a wrong filter. */
+export const blamedFor = (held: HeldRollout[], signal: Signal) =>
+  held.find(({ data }) => data.signal === signal && data.verdict !== 'backend')
+
+/** Whether an open rollout has reached an agent. New variables change neither the name nor the number of a version. */
+export const hasReached = (rollout: Rollout, { group, config }: Pick<Agent, 'group' | 'config'>) =>
+  group === rollout.group && versionName(config.desired) === versionName(rollout.to) && config.why !== 'waiting'
+
+const deliveredShare = (rates: DataSide['signals'] | null, signal: Signal) =>
+  rates && ratio(rates[signal].sent, rates[signal].accepted)
+
+/**
+ * Returns the declaration that would cover a loss. There is none for items that fail, are refused or wait in a queue,
+ * because the gate never excuses those.
+ */
+export function dropToDeclare({ data, expected_drop }: Rollout): ExpectedDrop | undefined {
+  if (data?.verdict !== 'losing' || !data.signal) return undefined
+  const { signal } = data
+  const { failed, refused, queue_share } = data.new.signals[signal]
+  if (failed + refused > 0 || (queue_share ?? 0) > (data.old.signals[signal].queue_share ?? 0)) return undefined
+  const usual = deliveredShare(data.new.before, signal) || deliveredShare(data.old.signals, signal) || 1
+  const percent = Math.round(100 * (1 - (deliveredShare(data.new.signals, signal) ?? 0) / usual))
+  return percent > 0 ? { ...expected_drop, [signal]: percent } : undefined
+}

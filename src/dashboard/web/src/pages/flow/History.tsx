@@ -1,0 +1,36 @@
+import type { ReactNode } from 'react'
+import type { FlowSeries, Signal } from '~/api/types'
+import { hasTraffic, SIGNALS } from '~/domain/flow'
+import { capitalize } from '~/domain/format'
+import { RatesChart } from '~/flow/RatesChart'
+import { SignalSwitch } from '~/flow/SignalSwitch'
+import { Section } from '~/ui/Section'
+import { useView } from './view'
+import classes from './FlowPage.module.css'
+
+const hasPast = ({ points }: FlowSeries, signal: Signal) => points.some(({ signals }) => hasTraffic(signals[signal]))
+
+function PastRates({ series, signal, aside }: { series: FlowSeries; signal: Signal; aside: ReactNode }) {
+  const { range } = useView()
+  return (
+    <Section title={capitalize(range.period)} aside={aside}>
+      <div className={classes.chart}>
+        <RatesChart series={series} signal={signal} />
+      </div>
+    </Section>
+  )
+}
+
+/** The chart of a signal, if it had traffic in the range. */
+export const History = ({ series, signal }: { series: FlowSeries; signal: Signal }) =>
+  hasPast(series, signal) && <PastRates series={series} signal={signal} aside="All groups" />
+
+/** The chart while no agent reports, as after a restart of the node. It has its own choice of the signal. */
+export function StoredHistory({ series }: { series: FlowSeries }) {
+  const { signal: chosen, change } = useView()
+  const first = SIGNALS.find((signal) => hasPast(series, signal))
+  if (!first) return null
+  const signal = chosen ?? first
+  const aside = <SignalSwitch value={signal} toneOf={() => 'off'} onChange={(next) => change({ signal: next })} />
+  return <PastRates series={series} signal={signal} aside={aside} />
+}
