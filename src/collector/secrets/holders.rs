@@ -92,11 +92,11 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     let mut uses = Vec::new();
     for root in &collectors {
         let mut components = components(root);
-        if let Some(config) = root.at(&["spec", "config"]).filter(|_| bridge::is_resource(root)) {
+        if bridge::is_resource(root) {
             // The other fields of a resource are not components: the operator decides what becomes of them.
             components.retain(|it| (it.section, &*it.id) != ("spec", "config"));
             components.iter_mut().for_each(|it| it.section = "resource");
-            components.extend(self::components(config));
+            components.extend(root.at(&["spec", "config"]).into_iter().flat_map(self::components));
         }
         follow(&components, &place, &mut uses).map_err(|at| Untraceable { place: place(at) })?;
     }
