@@ -28,17 +28,18 @@ it('tells the canaries from the agents that wait, and from other groups', () => 
   )
 })
 
+const intended = (now: Partial<Rates>) => ({ ...evidence('losing', now), may_be_intended: true })
+
 it('proposes the drop that the gate has measured, and keeps the other declarations', () => {
-  const drop = (now: Partial<Rates>) => dropToDeclare(paused(evidence('losing', now), { expected_drop: { traces: 5 } }))
+  const drop = (now: Partial<Rates>) => dropToDeclare(paused(intended(now), { expected_drop: { traces: 5 } }))
   expect(drop({ filtered: 90, sent: 10 })).toEqual({ traces: 5, logs: 90 })
   expect([drop({ filtered: 100 })?.logs, drop({ accepted: 0 })?.logs]).toEqual([100, 100])
-  const sampled = evidence('losing', { filtered: 90, sent: 10 })
+  const sampled = intended({ filtered: 90, sent: 10 })
   sampled.new.before = signals({ accepted: 100, filtered: 50, sent: 50 })
   expect(dropToDeclare(paused(sampled))).toEqual({ logs: 80 })
 })
 
 it('proposes no drop for a loss that a declaration does not excuse', () => {
-  for (const now of [{ failed: 100 }, { refused: 100 }, { queue_share: 0.1 }])
-    expect(dropToDeclare(paused(evidence('losing', now)))).toBeUndefined()
-  expect(dropToDeclare(paused(evidence('backend')))).toBeUndefined()
+  expect(dropToDeclare(paused(evidence('losing', { failed: 100 })))).toBeUndefined()
+  expect(dropToDeclare(paused({ ...intended({}), verdict: 'backend' }))).toBeUndefined()
 })

@@ -52,15 +52,10 @@ export const hasReached = (rollout: Rollout, { group, config }: Pick<Agent, 'gro
 const deliveredShare = (rates: DataSide['signals'] | null, signal: Signal) =>
   rates && ratio(rates[signal].sent, rates[signal].accepted)
 
-/**
- * Returns the declaration that would cover a loss. There is none for items that fail, are refused or wait in a queue,
- * because the gate never excuses those.
- */
+/** Returns the declaration that would cover a loss, if a declaration can excuse it. */
 export function dropToDeclare({ data, expected_drop }: Rollout): ExpectedDrop | undefined {
-  if (data?.verdict !== 'losing' || !data.signal) return undefined
+  if (data?.verdict !== 'losing' || !data.signal || !data.may_be_intended) return undefined
   const { signal } = data
-  const { failed, refused, queue_share } = data.new.signals[signal]
-  if (failed + refused > 0 || (queue_share ?? 0) > (data.old.signals[signal].queue_share ?? 0)) return undefined
   const usual = deliveredShare(data.new.before, signal) || deliveredShare(data.old.signals, signal) || 1
   const percent = Math.round(100 * (1 - (deliveredShare(data.new.signals, signal) ?? 0) / usual))
   return percent > 0 ? { ...expected_drop, [signal]: percent } : undefined

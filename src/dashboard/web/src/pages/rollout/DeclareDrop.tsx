@@ -1,10 +1,12 @@
 import { useDisclosure } from '@mantine/hooks'
+import { useQuery } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
-import { putGroup } from '~/api/groups'
+import { groupQuery, liftQuarantine, putGroup } from '~/api/groups'
 import type { Rollout } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { dropToDeclare, isPausedByData } from '~/domain/data-gate'
 import { versionName } from '~/domain/format'
+import { openQuarantine } from '~/domain/group'
 import { RoleButton } from '~/session/RoleButton'
 
 /** Offers to declare the loss for which the data gate has stopped a rollout, if a declaration can excuse it. */
@@ -12,7 +14,9 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
   const [isOpened, { open, close }] = useDisclosure(false)
   const navigate = useNavigate()
   const drop = dropToDeclare(rollout)
-  if (!drop || !isPausedByData(rollout)) return null
+  const group = useQuery({ ...groupQuery(rollout.group), enabled: Boolean(drop) }).data
+  const isQuarantined = group?.latest_rollout === rollout.id && Boolean(openQuarantine(group))
+  if (!drop || !(isQuarantined || isPausedByData(rollout))) return null
   return (
     <>
       <RoleButton needs="operator" onClick={open}>
@@ -22,15 +26,16 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
         <ChangeDialog
           title={`Declare that ${versionName(rollout.to)} drops data`}
           verb="Declare and roll out"
-          change={putGroup(rollout.group, {})}
+          change={isQuarantined ? liftQuarantine(rollout.group) : putGroup(rollout.group, {})}
           openRollout={rollout.id}
           hasDataGate
           expectedDrop={drop}
-          onDone={(group) => group?.rollout && navigate({ to: '/rollouts/$id', params: { id: group.rollout } })}
+          onDone={(answer) => answer?.rollout && navigate({ to: '/rollouts/$id', params: { id: answer.rollout } })}
           onClose={close}
         >
           <p>
-            A new rollout of the same version starts. The data gate stops it only if it loses more than you declare.
+            {isQuarantined && 'The quarantine ends. '}A new rollout of the same version starts. The data gate stops it
+            only if it loses more than you declare.
           </p>
         </ChangeDialog>
       )}
