@@ -54,7 +54,7 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     assert_contains(&apply(&node, &first, "--max-affected 0").failed(1), &["too_many_affected"]);
     assert_contains(&apply(&node, &first, "--max-affected 1").ok(), &["applied 2 changes"]);
     let offer = eventually("the offer", || agent.send_heartbeat().remote_config);
-    assert_contains(&format!("{offer:?}"), &["rate: 1.10"]);
+    assert_contains(&format!("{offer:?}"), &[r#"rate: \"1.10\""#]);
     let original = json(&node, "groups show prod");
     assert_eq!(apply(&node, &first, "--prune").ok(), "nothing to change: 2 unchanged\n");
 

@@ -17,12 +17,13 @@ use tokio::runtime::Runtime;
 use super::{actions_of, agents, invite};
 use crate::AMPORA;
 
-const READABLE: [&str; 15] = [
+const READABLE: [&str; 17] = [
     "/agents",
     "/agents/counts",
     "/agents/suggestions",
     "/agents/{uid}",
     "/agents/{uid}/components",
+    "/agents/{uid}/desired-config",
     "/agents/{uid}/effective-config",
     "/agents/{uid}/flow",
     "/agents/{uid}/health",
@@ -30,6 +31,7 @@ const READABLE: [&str; 15] = [
     "/flow",
     "/groups",
     "/groups/{name}",
+    "/groups/{name}/combinations",
     "/rollouts",
     "/rollouts/{id}",
     "/summary",

@@ -58,6 +58,8 @@ pub struct Assignment {
     pub is_stranded: bool,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
+    /// The rollout that made the agent's last offer, or that continues it.
+    pub offered_in: Option<RolloutId>,
 }
 
 /// The distinct assignments of the agents in one update of the index.
@@ -109,6 +111,7 @@ impl IndexedAgent {
                 is_stranded: is_stranded(record, &desired, fleet),
                 desired: desired.version,
                 rollout: group.and_then(|group| group.rollout),
+                offered_in: record.trial().and_then(|trial| fleet.rollout_of(trial).map(|it| it.id).or(trial.rollout)),
             }),
             owner: context.session(fleet, record).map(|session| session.node),
             silent_since: fleet.silence(record).map(|silence| silence.since),

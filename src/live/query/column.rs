@@ -38,7 +38,7 @@ impl Column {
                 format!("{}@{}", desired.configuration, desired.version).into()
             }
             Self::Reserved(ReservedKey::Rollout) => agent.assignment.rollout?.to_string().into(),
-            Self::Reserved(ReservedKey::OfferedIn) => agent.record.trial()?.rollout?.to_string().into(),
+            Self::Reserved(ReservedKey::OfferedIn) => agent.assignment.offered_in?.to_string().into(),
             Self::Reserved(ReservedKey::FailedIn) => {
                 agent.record.trial().filter(|trial| trial.failure.is_some())?.rollout?.to_string().into()
             }

@@ -6,7 +6,7 @@ use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_variables};
-use ampora_collector::files::{CheckedFiles, describe_finding};
+use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
 use ampora_collector::settings::TABLE;
 use ampora_rest::checks::{CheckScope, CheckedConfiguration};
 use ampora_rest::paging::NoQuery;
@@ -39,6 +39,9 @@ pub(super) async fn check_draft(
                 let detail = format!("there is no group {name:?}");
                 Problem::new(Code::GroupNotFound, detail)
             })?;
+            if group.assigned.as_ref().is_some_and(|release| !release.parts().is_empty()) {
+                report.findings.retain(holds_for_part);
+            }
             // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
             // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));

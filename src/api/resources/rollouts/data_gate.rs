@@ -26,7 +26,8 @@ pub(super) fn data_body(check: &DataCheck) -> RolloutData {
         at: rfc3339(check.at),
         signal: loss.map(|loss| signal_name(loss.signal)),
         place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(redact::shared),
-        may_be_intended: loss.is_some_and(|loss| matches!(loss.cause, Cause::Filtered | Cause::Missing)),
+        may_be_intended: loss
+            .is_some_and(|loss| matches!(loss.cause, Cause::Filtered | Cause::Missing | Cause::Silent)),
         new: DataSide { examples: check.examples.clone(), ..side_body(&judgment.new) },
         old: side_body(&judgment.old),
     }
