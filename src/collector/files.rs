@@ -128,10 +128,15 @@ pub(crate) fn is_checked_as_yaml(file: &File) -> bool {
 /// # Errors
 /// Returns the line from which the file cannot be read.
 pub(crate) fn tree(file: &File, index: usize) -> Result<YamlNode, usize> {
+    written_tree(file, index).map(check::expand_paths)
+}
+
+/// Like [`tree`], but keys of the form `a::b` stay as they are written.
+pub(crate) fn written_tree(file: &File, index: usize) -> Result<YamlNode, usize> {
     let summary = yaml::read(&file.body).map_err(|error| error.line)?;
     let root = tree::read(&yaml::decode_text(&file.body).map_err(|error| error.line)?, index);
     // A file with only comments has no document.
-    root.map(check::expand_paths).or_else(|| (!summary.has_content).then(check::empty_root)).ok_or(1)
+    root.or_else(|| (!summary.has_content).then(check::empty_root)).ok_or(1)
 }
 
 /// Converts a finding of the checker into its API representation. Looks up the file name in `files`, and redacts

@@ -8,7 +8,7 @@ use regex::Regex;
 
 use super::holders::{Component, is_encoded};
 use crate::check::walk;
-use crate::references::{self, PREFIX, ValueKind};
+use crate::references::{self, ValueKind};
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 
@@ -17,6 +17,8 @@ const ADDRESS_WORDS: [&str; 14] = [
     "addr", "address", "broker", "domain", "dsn", "endpoint", "host", "hostname", "node", "server", "site", "target",
     "uri", "url",
 ];
+/// The last words of the settings from which a component builds an address.
+const ADDRESS_PART_WORDS: [&str; 4] = ["cloudid", "realm", "region", "subdomain"];
 /// The settings that name a host without deciding whether the connection has TLS.
 const NAME_KEYS: [&str; 5] = ["authority", "proxy", "proxy_url", "server_name", "server_name_override"];
 /// The endings of the settings with which a component finds addresses while it runs.
@@ -79,7 +81,9 @@ impl Connections {
             let flaw = match address {
                 _ if is_encoded(node) => Some(HostProblem::NotWrittenOut),
                 Some(address) => found.add(address, place(node.location), is_endpoint.then_some(has_tls)),
-                None => flaw_of_setting(key, node).filter(|_| !is_header),
+                None if is_header => None,
+                None if ends_with_word(key, &ADDRESS_PART_WORDS) => found.add_part(node, &place(node.location)),
+                None => flaw_of_setting(key, node),
             };
             has_endpoint |= is_endpoint && address.is_some();
             found.flaw = found.flaw.take().or_else(|| flaw.map(|flaw| (place(node.location), flaw)));
@@ -95,8 +99,7 @@ impl Connections {
     /// Records an address and returns its flaw. `has_tls` tells whether an endpoint without a scheme has TLS, and is
     /// `None` for a proxy or a name.
     fn add(&mut self, address: &str, place: Place, has_tls: Option<bool>) -> Option<HostProblem> {
-        let labels = references::scan(address).filter(|it| it.kind == ValueKind::Label);
-        self.labels.extend(labels.map(|it| (it.name.to_owned(), place.clone())));
+        self.add_labels(address, &place);
         let address = address.to_ascii_lowercase();
         // Without a scheme, gRPC may take the text before a slash for the name of a resolver.
         let parts = ADDRESS.captures(&address).filter(|it| it.name("scheme").is_some() || it.name("path").is_none());
@@ -104,6 +107,18 @@ impl Connections {
         self.hosts.push((parts["host"].to_owned(), parts["address"].to_owned(), place));
         let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| ["https", "wss"].contains(&scheme.as_str()));
         (!is_verified).then_some(HostProblem::Unverified)
+    }
+
+    /// Records a setting from which an address is built, and returns its flaw. A plain word cannot leave its domain.
+    fn add_part(&mut self, node: &YamlNode, place: &Place) -> Option<HostProblem> {
+        let text = node.text().unwrap_or_default();
+        self.add_labels(text, place);
+        (!text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')).then_some(HostProblem::NotWrittenOut)
+    }
+
+    fn add_labels(&mut self, text: &str, place: &Place) {
+        let labels = references::scan(text).filter(|it| it.kind == ValueKind::Label);
+        self.labels.extend(labels.map(|it| (it.name.to_owned(), place.clone())));
     }
 
     /// Returns the first reason why the component may not hold a secret that has these hosts.
@@ -117,7 +132,7 @@ impl Connections {
 
 /// Judges a setting that is not an address.
 fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
-    let may_be_map = node.text().is_some_and(|text| text.starts_with("${") && !text.starts_with(PREFIX));
+    let may_be_map = node.text().is_some_and(may_start_with_reference);
     if node.is_null() {
         None
     } else if key.contains("insecure") || key.contains("skip_verify") {
@@ -128,6 +143,20 @@ fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
         let is_unknown = discovers || is_open_choice || (may_be_map && !ends_with_word(key, &SCALAR_WORDS));
         is_unknown.then_some(HostProblem::NotWrittenOut)
     }
+}
+
+/// Returns whether a text can begin with a reference of the collector. The labels and secrets before it may be empty.
+fn may_start_with_reference(text: &str) -> bool {
+    let mut end = 0;
+    for value in references::scan(text) {
+        if value.range.start != end {
+            break;
+        } else if value.default.is_some_and(|default| default.contains("${")) {
+            return true;
+        }
+        end = value.range.end;
+    }
+    text[end..].starts_with("${")
 }
 
 fn is_false(node: &YamlNode) -> bool {

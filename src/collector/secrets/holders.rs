@@ -45,7 +45,9 @@ pub struct HostError {
 
 /// Files in which the secrets cannot be followed, so that no rule about them can be confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the file cannot be read, or its components hold more than {USES_MAX} secrets")]
+#[error(
+    "the file cannot be read as YAML, writes a setting in two ways, or its components hold more than {USES_MAX} secrets"
+)]
 pub struct Untraceable {
     /// The line at which the search ended.
     pub place: Place,
@@ -75,17 +77,20 @@ impl SecretUse {
 /// with. The files are those of a template whose variables have been filled in.
 ///
 /// # Errors
-/// Fails if the files use secrets but a YAML file cannot be read, or if there are too many uses.
+/// Fails if the files use secrets but a file cannot be read as YAML, if a setting is written in two ways, or if there are too many uses.
 pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     if !crate::template::references(files).iter().any(|it| it.kind == ValueKind::Secret) {
         return Ok(Vec::new());
     }
     let names: Vec<_> = files.iter().map(|file| &file.name).collect();
     let place = |at: SourceRange| Place { file: names[at.file].clone(), line: at.line };
+    // A supervisor takes what it can read of every file, whatever the content type.
+    let read = |(index, file)| files::written_tree(file, index).map_err(|line| SourceRange::point(index, line, 1));
+    let roots: Result<Vec<_>, _> = files.iter().enumerate().map(read).collect();
+    let roots = roots.and_then(|roots| second_spelling(&roots).map_or(Ok(roots), Err));
     let (mut collectors, mut trees) = (Vec::new(), Vec::new());
-    for (index, file) in files.iter().enumerate().filter(|(_, file)| files::is_checked_as_yaml(file)) {
-        let root = files::tree(file, index);
-        let root = root.map_err(|line| Untraceable { place: place(SourceRange::point(index, line, 1)) })?;
+    for (file, root) in files.iter().zip(roots.map_err(|at| Untraceable { place: place(at) })?) {
+        let root = check::expand_paths(root);
         if bridge::is_resource(&root) { collectors.push(root) } else { trees.push((&*file.name, root)) }
     }
     collectors.push(check::merge_trees(trees));
@@ -101,6 +106,24 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
         follow(&components, &place, &mut uses).map_err(|at| Untraceable { place: place(at) })?;
     }
     Ok(uses)
+}
+
+/// Finds a setting that is written once with `::` and once in another way. Either may win in a collector.
+fn second_spelling(roots: &[YamlNode]) -> Option<SourceRange> {
+    let mut spellings = BTreeMap::<Vec<&str>, BTreeMap<Vec<&str>, SourceRange>>::new();
+    for root in roots {
+        walk(root, &mut Vec::new(), &mut |path, node| {
+            if node.entries().is_empty() && !path.is_empty() {
+                let setting = path.iter().flat_map(|key| key.split("::")).collect();
+                spellings.entry(setting).or_default().insert(path.to_vec(), node.location);
+            }
+        });
+    }
+    spellings.iter().find_map(|(setting, own)| {
+        let enclosing = (1..=setting.len()).filter_map(|length| spellings.get(&setting[..length]));
+        let others: Vec<_> = enclosing.flat_map(BTreeMap::keys).collect();
+        own.iter().find(|(path, _)| others.iter().any(|other| !path.starts_with(other))).map(|(_, at)| *at)
+    })
 }
 
 /// An entry of a section, or a whole section that is not a map.
@@ -198,8 +221,7 @@ fn authenticators(component: &Component<'_>) -> BTreeSet<Option<String>> {
         let key = path.last().and_then(|key| key.rsplit("::").next());
         let text = node.text().unwrap_or_default();
         let can_name_one = key.is_none_or(|key| KEYS.contains(&key) || PARENTS.contains(&key));
-        let is_hidden =
-            (can_name_one && text.contains("${")) || (text.starts_with("${") && text.contains("authenticator"));
+        let is_hidden = text.contains("${") && (can_name_one || text.contains("authenticator"));
         if is_hidden || is_encoded(node) {
             found.insert(None);
         } else if key.is_some_and(|key| KEYS.contains(&key)) {

@@ -35,6 +35,10 @@ fn every_endpoint_and_proxy_must_be_an_allowed_host_with_verified_tls() {
         ("endpoint: 'dns://c.example/a.example'", other("c.example")),
         ("endpoint: a.example, tls: '${file:tls.yaml}'", Some(NotWrittenOut)),
         ("endpoint: a.example, resolver: {k8s: {service: c}}", Some(NotWrittenOut)),
+        ("endpoint: a.example, tls: '${ampora:label.x:-}${file:tls.yaml}'", Some(NotWrittenOut)),
+        ("endpoint: a.example, topic: '${ampora:label.x}-${env:X}', region: eu-1", None),
+        ("endpoint: a.example, realm: '${ampora:label.x}'", Some(NotWrittenOut)),
+        ("endpoint: a.example, realm: c.example/", Some(NotWrittenOut)),
         ("timeout: 1s", Some(NoEndpoint)),
     ] {
         assert_eq!(
@@ -46,6 +50,22 @@ fn every_endpoint_and_proxy_must_be_an_allowed_host_with_verified_tls() {
     assert_eq!(problem("exporters: {kafka: {password: '@', brokers: [a.example]}}"), Some(Unverified));
     assert_eq!(problem("processors: {attributes: {actions: [{value: '@'}]}}"), Some(NoEndpoint));
     assert_eq!(problem("service: {telemetry: {resource: {a: '@'}}}"), Some(NoEndpoint));
+}
+
+#[test]
+fn a_secret_is_not_followed_through_files_that_a_collector_may_read_differently() {
+    let holder = "exporters: {otlp: {endpoint: a.example, tls: , key: '${ampora:secret.s}'}}";
+    for (other, is_traceable) in [
+        ("exporters: {otlp: {endpoint: c.example}}", true),
+        ("exporters::otlp::timeout: 1s", true),
+        ("exporters: {otlp::endpoint: c.example}", false),
+        ("exporters: {otlp: {tls::insecure: true}}", false),
+        ("[", false),
+    ] {
+        let file = |name: &str, text: &'static str| File { name: name.into(), body: text.into(), ..File::default() };
+        let files = Files::new(vec![file("a", other), file("b", holder)]).unwrap();
+        assert_eq!(uses(&files).is_ok(), is_traceable, "{other}");
+    }
 }
 
 #[test]
