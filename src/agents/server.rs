@@ -195,6 +195,12 @@ impl AgentServer {
         self.liveness.may_act(self.clock.boot_time())
     }
 
+    /// Sends the offers that this node could not make, such as for lack of the secrets key.
+    pub fn repeat_omitted_offers(&self) {
+        let waiting = self.registry.agents().filter(|agent| agent.with(|state| state.session.repeat_omitted_offer()));
+        waiting.for_each(|agent| agent.wake());
+    }
+
     /// Returns the context for storing the agent's bodies.
     pub fn body_reporter(&self, uid: InstanceUid) -> BodyReporter {
         let view = self.consensus.view();

@@ -158,11 +158,7 @@ pub async fn run(
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
     let vault = Arc::new(Vault::open(KeyFile::of(&config))?);
-    check_version(&data_dir)?;
-    let log_state = resume::set_aside(&data_dir)?;
-    let stored = NodeIdentity::read(&data_dir, config.node.id)?;
-    let store = Arc::new(Store::open(&data_dir, &store_options())?);
-    RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
+    let (log_state, stored, store) = open_data_dir(&config)?;
     let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
     let runtime = DedicatedRuntime::for_raft()?;
@@ -180,7 +176,7 @@ pub async fn run(
     let log = RunningLog::start(settings, runtime, &store, clock.clone(), effects).await?;
     let keys = KeySharing { vault, consensus: log.consensus.clone(), peers: peering.peers.clone() };
     peer_service.set_keys(keys.clone());
-    let parts = NodeParts {
+    let backend = NodeBackend::new(NodeParts {
         consensus: log.consensus.clone(),
         clock: clock.clone(),
         store: store.clone(),
@@ -191,8 +187,7 @@ pub async fn run(
         lag: lag.clone(),
         certificates: certificates.clone(),
         keys: keys.clone(),
-    };
-    let backend = NodeBackend::new(parts);
+    });
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
     let admin = serve_operators(&config, operator_listeners, &certificates, api, &peering);
 
@@ -200,8 +195,7 @@ pub async fn run(
     let registering = async {
         let raft = &log.consensus;
         resume::serve_raft(log_state, &config, raft, &peering, &peer_service, &lag).await?;
-        let setup = (&config, &listeners);
-        register_node(setup, raft, bootstrap, &peering, &*clock, &lag).await
+        register_node((&config, &listeners), raft, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
@@ -305,8 +299,19 @@ fn start_cluster_tasks(
         ampora_cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
     background.spawn(membership_task);
     background.spawn(ampora_cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
-    let changes = Arc::clone(&server.changes);
-    background.spawn(keys.drive(move || changes.check_all(), background.stopping()));
+    let server = Arc::clone(server);
+    background.spawn(keys.drive(move || server.repeat_omitted_offers(), background.stopping()));
+}
+
+/// Opens the data directory. Returns the state of its log, the identity that it holds, and its store.
+fn open_data_dir(config: &Config) -> Result<(resume::LogState, Option<NodeIdentity>, Arc<Store>), RunError> {
+    let data_dir = &config.node.data_dir;
+    check_version(data_dir)?;
+    let log_state = resume::set_aside(data_dir)?;
+    let stored = NodeIdentity::read(data_dir, config.node.id)?;
+    let store = Arc::new(Store::open(data_dir, &store_options())?);
+    RunningNode::remove(data_dir).map_err(setup_error("node.json"))?;
+    Ok((log_state, stored, store))
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.

@@ -116,7 +116,8 @@ fn a_restore_needs_the_key_or_new_values() {
     let backup = node.home().join("fleet.backup");
     node.try_run(&["backup", "save", backup.to_str().unwrap()]).succeeded();
     let [with_key, without_key] = homes.each_ref().map(|home| {
-        let printed = AMPORA.run(home.path(), &["backup", "restore", backup.to_str().unwrap()]).succeeded();
+        let restore = ["backup", "restore", backup.to_str().unwrap(), "--data-dir", "data"];
+        let printed = AMPORA.run(home.path(), &restore).succeeded();
         assert!(printed.contains("set these secrets again: note"), "{printed}");
         AMPORA.start_in(home.path(), &[])
     });

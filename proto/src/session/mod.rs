@@ -246,6 +246,11 @@ impl Session {
         }
     }
 
+    /// Makes an offer that was left out of its message due again. Returns `false` if there is none.
+    pub fn repeat_omitted_offer(&mut self) -> bool {
+        self.offers.forget_unwritten()
+    }
+
     /// Notes that a message was written completely. `offer` and `ids` are those of its [`Outgoing`].
     pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[InstructionId], now: BootTime) {
         if let Some(hash) = offer {

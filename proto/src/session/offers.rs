@@ -326,6 +326,11 @@ impl OfferState {
         self.offered = self.offered.filter(|offered| offered.hash != hash);
     }
 
+    /// Forgets an offer that was not written, and returns whether there was one.
+    pub(super) fn forget_unwritten(&mut self) -> bool {
+        self.offered.take_if(|offered| !offered.written).is_some()
+    }
+
     /// Returns `true` if the desired configuration exceeds the outbound limit.
     pub(super) fn is_desired_too_large(&self) -> bool {
         self.desired.is_some() && self.discarded.as_deref() == self.desired.as_ref()
