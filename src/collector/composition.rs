@@ -1,5 +1,6 @@
-//! Makes the files of a release: fills in the variables of the configuration and of each part, and merges them. The
-//! result is shared by all agents that have the same parts, and only takes the values of each.
+//! Makes the files of a release: fills in the variables of the configuration and of each part, and merges them.
+//!
+//! The result is shared by all agents that have the same parts, and only takes the values of each.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -105,13 +105,10 @@ async fn put(
     mut write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Secret>), Problem> {
     let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
-    let body = write.json().map_err(|problem| match problem.code() {
+    let body = write.json().map_err(|problem| {
         // The parser's message may quote the value.
-        Code::ValidationFailed => Problem::new(
-            Code::ValidationFailed,
-            "the body can have the text value, the list hosts and the flag revoke_old",
-        ),
-        _ => problem,
+        let detail = "the body can have the text value, the list hosts and the flag revoke_old";
+        if problem.code() == Code::ValidationFailed { Problem::new(Code::ValidationFailed, detail) } else { problem }
     })?;
     let request = Put(SecretRequest::new(Arc::clone(&name), body, query)?, api.backend.vault());
     if !is_dry_run {

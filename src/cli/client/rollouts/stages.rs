@@ -42,9 +42,9 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
     Table::new(&stages, options)
         .column("STAGE", |(position, stage)| stage_title(*position, stage.name.as_deref()))
         .column("COVERS", |(_, stage)| coverage(stage.selector.as_deref(), stage.percent))
-        .column("STATE", |(_, stage)| match stage.state {
-            StageState::Running | StageState::Soaking if rollout.state == RolloutState::Paused => cell(&rollout.state),
-            _ => cell(&stage.state),
+        .column("STATE", |(_, stage)| {
+            let is_open = matches!(stage.state, StageState::Running | StageState::Soaking);
+            if is_open && rollout.state == RolloutState::Paused { cell(&rollout.state) } else { cell(&stage.state) }
         })
         .column("CONFIRMED", |(_, stage)| once_opened(stage, progress_bar(stage)))
         .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed.saturating_add(stage.unhealthy))))

@@ -19,7 +19,7 @@ pub enum KeyCommand {
     /// Print the key, which a restore needs and no backup contains
     #[command(after_help = "Example:\n  (umask 077; ampora secrets key export > secrets.key)")]
     Export,
-    /// Switch to a new key: a random one, or the first line of secrets.key_file
+    /// Switch to a new key: a random one, or the first line of `secrets.key_file`
     Rotate {
         /// Switch although the current key is lost; every secret must then be set again
         #[arg(long)]
