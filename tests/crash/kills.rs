@@ -22,7 +22,11 @@ fn repeated_kills_lose_nothing() {
     let data = home.path().join("data");
     let mut clients: Vec<_> = (0..CLIENTS).map(|name| Client::new(name, rng.random())).collect();
     let mut start_times = Vec::new();
-    for round in 1..=kills {
+    for round in 1..=5 * kills {
+        // A busy machine needs more rounds to acknowledge enough changes.
+        if round > kills && clients.iter().map(|client| client.results.versions.len()).sum::<usize>() > kills {
+            break;
+        }
         let starting = AMPORA.spawn(home.path(), &[]);
         let began = Instant::now();
         if rng.random_ratio(1, 5) {
