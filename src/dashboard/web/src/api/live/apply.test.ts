@@ -40,5 +40,5 @@ it('refetches once for many events, and not while a request is pending', async (
   fetching.mockReturnValue(0)
   await vi.advanceTimersByTimeAsync(20_000)
   const keys = invalidate.mock.calls.map(([filters]) => filters?.queryKey?.join(' '))
-  expect(keys.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups'])
+  expect(keys.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups', 'secrets'])
 })
