@@ -131,7 +131,7 @@ pub(crate) fn tree(file: &File, index: usize) -> Result<YamlNode, usize> {
     written_tree(file, index).map(check::expand_paths)
 }
 
-/// Like [`tree`], but keys of the form `a::b` stay as they are written.
+/// Like [`tree()`], but keys of the form `a::b` stay as they are written.
 pub(crate) fn written_tree(file: &File, index: usize) -> Result<YamlNode, usize> {
     let summary = yaml::read(&file.body).map_err(|error| error.line)?;
     let root = tree::read(&yaml::decode_text(&file.body).map_err(|error| error.line)?, index);
