@@ -33,7 +33,7 @@ export function SecretsPage() {
   return (
     <Page
       title="Secrets"
-      lead="Values that agents get and nobody reads back here. Whoever controls a receiving agent can read them."
+      lead="Agents get these values, and Ampora never shows them. A person who controls a receiving agent can read them."
       actions={newButton}
     >
       {names.length > 0 && <KeyNote />}
