@@ -20,6 +20,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 const ANCHOR_BYTES: usize = 16;
 /// The length of the shortest skeleton that is sought. A shorter one would match ordinary words.
 const SKELETON_BYTES_MIN: usize = 6;
+/// The length of the shortest item of a list that is sought on its own. It equals that of the shortest value.
+const ITEM_BYTES_MIN: usize = 8;
+/// The maximum number of items of one value that are sought on their own.
+const ITEMS_MAX: usize = 16;
 
 /// Removes the values of secrets from texts.
 pub struct Scrubber {
@@ -37,7 +41,7 @@ struct Patterns {
 /// One form of a value.
 struct Pattern {
     bytes: Vec<u8>,
-    /// The length of the value itself.
+    /// The length of the value itself; 0 for an item, which may well equal a label.
     value_bytes: usize,
     /// The text that replaces it.
     reference: Arc<str>,
@@ -54,6 +58,8 @@ impl Scrubber {
             exact.extend(written.into_iter().filter(|it| !it.is_empty()).map(|it| pattern(it.into_bytes())));
             let reduced: BTreeSet<_> = encodings(value).iter().map(|it| skeleton::of(it.as_bytes())).collect();
             skeletons.extend(reduced.into_iter().filter(|it| it.len() >= SKELETON_BYTES_MIN).map(pattern));
+            let items = items(value).map(|it| skeleton::of(it.as_bytes())).filter(|it| it.len() >= SKELETON_BYTES_MIN);
+            skeletons.extend(items.map(|bytes| Pattern { value_bytes: 0, ..pattern(bytes) }));
         }
         Self { exact: Patterns::new(exact), skeletons: Patterns::new(skeletons) }
     }
@@ -82,10 +88,17 @@ impl Scrubber {
     }
 }
 
-/// Returns a value as it is, as part of a host name or a URL, and as it appears within longer texts in Base64.
+/// Returns the longer items of a value with commas. The collector splits such a value where it expects a list.
+fn items(value: &str) -> impl Iterator<Item = &str> {
+    value.split(',').filter(|item| (ITEM_BYTES_MIN..value.len()).contains(&item.len())).take(ITEMS_MAX)
+}
+
+/// Returns a value as it is, as part of a host name or a URL, as a list of its [`items`] in YAML and Go, and as it appears
+/// within longer texts in Base64.
 fn encodings(value: &str) -> Vec<String> {
     let in_url = utf8_percent_encode(value, NON_ALPHANUMERIC).to_string();
     let mut forms = vec![value.to_owned(), value.to_ascii_lowercase(), in_url];
+    forms.extend(["\n- ", " "].map(|separator| value.replace(',', separator)));
     for shift in 0..3_usize {
         let shifted = [&[0; 2][..shift], value.as_bytes()].concat();
         // The other characters also depend on the bytes before and after the value.

@@ -37,6 +37,20 @@ fn a_value_is_found_in_a_host_name() {
 }
 
 #[test]
+fn a_value_that_the_collector_has_split_into_a_list_is_found() {
+    let value = "id=7,user=lilac,pass=a-long-password";
+    for (text, expected) in [
+        ("origins:\n  - id=7\n  - user=lilac\n  - pass=a-long-password\nnext: 1", "origins:\n  - %\nnext: 1"),
+        ("cannot use [id=7 user=lilac pass=a-long-password]", "cannot use [%]"),
+        ("id=7 is known, but \"pass=a-long-password\" is not", "id=7 is known, but \"%\" is not"),
+    ] {
+        assert_eq!(scrubbed(value, text), expected.replace('%', REFERENCE));
+    }
+    let as_label = Scrubber::new([("token", value)].into_iter()).scrub(b"pass=a-long-password", 16);
+    assert_eq!(as_label, None);
+}
+
+#[test]
 fn overlapping_values_leave_nothing_of_either() {
     let scrubber = Scrubber::new([("a", "12345678"), ("b", "345678abcd")].into_iter());
     assert_eq!(scrubber.scrub(b"<12345678abcd>", 0).unwrap(), b"<${ampora:secret.a}>");
