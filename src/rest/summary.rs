@@ -42,6 +42,7 @@ named_enum! {
         SecretsKeyMissing = "secrets_key_missing",
         SecretsKeyNotExported = "secrets_key_not_exported",
         SecretsLost = "secrets_lost",
+        SecretsRevoked = "secrets_revoked",
     }
 }
 

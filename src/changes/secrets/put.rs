@@ -6,6 +6,7 @@ use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::SECRET_BYTES_MAX;
 use ampora_raft::proposal::{Edit, PutSecret};
+use ampora_raft::records::Group;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::secrets as rest;
 use ampora_secrets::Vault;
@@ -76,8 +77,13 @@ impl SecretRequest {
         // A viewer's dry run must not confirm a guess.
         let current = stored.filter(|_| !context.hides_secrets).and_then(|stored| contents.value(stored.id));
         let new = value.as_deref().filter(|value| current.is_none_or(|current| **current != **value));
+        // The same value still reaches a group that a rollback has left with a revoked one.
+        let is_stuck = |group: &Group| {
+            let used = fleet.target_release(group).and_then(|release| release.secret(name));
+            value.is_some() && used.is_some_and(|id| !fleet.may_offer_value(id))
+        };
+        let users = fleet.groups_using(name).filter(|group| new.is_some() || *revoke_old || is_stuck(group));
         let value = new.map(|value| contents.seal(fleet.keyring(), name, value)).transpose()?;
-        let users = fleet.groups_using(name).filter(|_| value.is_some() || *revoke_old);
         let renewals =
             users.map(|group| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(name) });
         let renewals: Vec<_> = renewals.collect();

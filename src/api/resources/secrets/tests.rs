@@ -1,5 +1,7 @@
 //! Tests of secrets as changes: their values, their hosts, and the way back.
 
+mod other_rollouts;
+
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::Step;
 use ampora_raft::records::ConfigStatus;

@@ -1,12 +1,16 @@
 //! The problems of secrets and their key that a summary lists.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use ampora_raft::fleet::Fleet;
+use ampora_raft::records::ReleaseRef;
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_secrets::Vault;
 
 use super::attention::warning;
 
-/// The maximum number of secrets that a problem names.
+/// The maximum number of secrets or groups that a problem names.
 const NAMED_MAX: usize = 10;
 
 /// Lists the problems. There are none without secrets.
@@ -29,7 +33,32 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
         let text = "The secrets key has not been exported, and no backup contains it".to_owned();
         warning(ConcernCode::SecretsKeyNotExported, text, keyring.since)
     });
-    lost.into_iter().chain(unexported).collect()
+    lost.into_iter().chain(of_revoked_values(fleet)).chain(unexported).collect()
+}
+
+/// Returns a concern if groups have settled on a revoked value. It is an error unless rollouts are replacing them all.
+fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
+    let revoked = |release: Option<&ReleaseRef>| -> Vec<_> {
+        let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
+        values.filter(|value| value.is_revoked).map(|value| &*value.secret).collect()
+    };
+    let (mut groups, mut secrets, mut is_stuck) = (Vec::new(), BTreeSet::new(), false);
+    for group in fleet.groups(None) {
+        let [settled, target] = [group.settled.as_ref(), fleet.target_release(group)].map(revoked);
+        is_stuck |= !target.is_empty();
+        groups.extend((!settled.is_empty() || !target.is_empty()).then_some(&group.name));
+        secrets.extend(settled.into_iter().chain(target));
+    }
+    let since = secrets.iter().filter_map(|name| fleet.secret(name)).map(|secret| secret.changed_at).min()?;
+    let (severity, remedy) = if is_stuck {
+        (ConcernSeverity::Error, "you store a value that works")
+    } else {
+        (ConcernSeverity::Warning, "a rollout reaches them")
+    };
+    let secrets = names(secrets.into_iter());
+    let text = format!("Agents keep a revoked value of {secrets}, and new agents get nothing, until {remedy}");
+    let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
+    Some(Concern { severity, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
 }
 
 fn names<'a>(mut all: impl Iterator<Item = &'a str>) -> String {
