@@ -55,6 +55,8 @@ pub struct ConnectionState {
     pub retried_for: RolloutId,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub record_is_foreign: bool,
+    /// Whether a report was withheld, so that the agent has to repeat it once the node can clean it.
+    pub was_withheld: bool,
     /// The agent's latest transport.
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
@@ -128,6 +130,7 @@ impl Agent {
                 pending_description: None,
                 retried_for: RolloutId::default(),
                 record_is_foreign: false,
+                was_withheld: false,
                 transport,
                 conflict: None,
                 last_seen: BootTime::ZERO,

@@ -189,7 +189,8 @@ fn health(tree: &wire::ComponentHealth) -> Health {
 }
 
 /// Converts a configuration status. An unknown status number is treated as unset (C-314).
-fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
+/// Converts the status of a remote configuration.
+pub(super) fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
     ConfigReport {
         hash: clip_hash(&status.last_remote_config_hash),
         status: match wire::RemoteConfigStatuses::try_from(status.status) {

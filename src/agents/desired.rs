@@ -14,7 +14,7 @@ use ampora_raft::records::{Admission, AgentRecord, AgentUpdate};
 use super::agent::{Agent, ConnectionState};
 use super::convert::{self, LargeParts};
 use super::server::AgentServer;
-use super::telemetry;
+use super::{scrub, telemetry};
 
 /// Updates the desired configuration from the description in a message, before that description is committed. If the
 /// agent changes groups, the reply already carries the new offer (C-138).
@@ -47,6 +47,7 @@ pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord,
     if state.record_is_foreign {
         return false;
     }
+    scrub::request_withheld(server, record.uid, state);
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
     let latest = match &state.pending_description {

@@ -27,10 +27,9 @@ use super::convert::LargeParts;
 use super::enrollment::{self, EnrollError};
 use super::identity::{self, Arrival, MessageRoute};
 use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
-use super::scrub::{self, Scrub};
 use super::server::AgentServer;
 use super::source::MessageSource;
-use super::{convert, delivery, desired, homes, last_seen, recorder, shared_uid, transitions};
+use super::{convert, delivery, desired, homes, last_seen, recorder, scrub, shared_uid, transitions};
 
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);
@@ -97,17 +96,14 @@ pub fn handle(
         }
     };
     let sent_uid = incoming.uid;
-    if scrub::has_text(&incoming.message)
-        && let Some(scrub) = Scrub::of(server, sent_uid)
-    {
-        scrub.message(&mut incoming.message);
-    }
+    let is_withheld = scrub::clean(server, sent_uid, &mut incoming.message);
     frames::count_received(message_kind(&incoming.message));
-    let Some(arrival) = identity::identify(server, source, incoming) else {
+    let Some(mut arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
         let reply = enrollment::error_reply(server, source, sent_uid, refusal);
         return Reply::without_session(source, &reply);
     };
+    arrival.is_withheld = is_withheld;
     serve(server, source, attached_agent, arrival, false)
 }
 
@@ -239,7 +235,9 @@ fn process(
         });
         now = server.clock.boot_time();
     }
+    state.was_withheld |= arrival.is_withheld;
     let mut outcome = run_session(server, source, &mut state, arrival, now);
+    scrub::request_withheld(server, uid, &mut state);
     if let Some(report) = &mut outcome.report {
         record_apply_duration(server, uid, &mut state, report);
         shared_uid::append_conflict_hint(server, &state, report);

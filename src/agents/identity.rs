@@ -38,6 +38,8 @@ pub(super) struct Arrival {
     fingerprint: Option<u64>,
     /// The converted parts of the message, if they were needed before the message reached the session.
     pub(super) parts: Option<Box<LargeParts>>,
+    /// Whether the free text of the message was withheld.
+    pub(super) is_withheld: bool,
 }
 
 impl Arrival {
@@ -78,7 +80,7 @@ pub(super) fn identify(server: &AgentServer, source: &MessageSource, incoming: I
     }
     let description = incoming.message.agent_description.as_ref();
     let fingerprint = description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
-    Some(Arrival { incoming, new_uid, fingerprint, parts: None })
+    Some(Arrival { incoming, new_uid, fingerprint, parts: None, is_withheld: false })
 }
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.

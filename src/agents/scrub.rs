@@ -1,6 +1,10 @@
 //! Removes the values of secrets from what agents report, before anything else reads it.
 //!
-//! A node that cannot read a value cannot find it. It withholds the free text of the agents that may have that value.
+//! A node cannot find a value that it cannot read, or that its state of the fleet lacks. It withholds the free text of the
+//! agents that may have such a value, and asks them to repeat it once that has changed.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +13,12 @@ use ampora_flow::Sample;
 use ampora_proto::wire::{self, any_value::Value};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, ValueId};
-use ampora_raft::records::{Group, ReleaseRef};
+use ampora_raft::records::{ConfigReport, Group, ReleaseRef};
 use ampora_secrets::Contents;
 use bytes::Bytes;
 
+use super::agent::ConnectionState;
+use super::convert::config_report;
 use super::server::AgentServer;
 
 /// The size of the shortest value that is removed from labels. A shorter one may equal a label by chance, and its removal
@@ -28,13 +34,54 @@ pub(crate) struct Scrub {
     withholds: bool,
 }
 
+/// The relation of this node to an agent.
+#[derive(Clone, Copy, Default)]
+struct Contact {
+    /// Whether the node owns the agent. It has then applied every entry that led to an offer of another node.
+    is_owner: bool,
+    /// See [`ConnectionState::was_withheld`].
+    was_withheld: bool,
+}
+
+impl Contact {
+    fn of(state: &ConnectionState) -> Self {
+        Self { is_owner: state.ownership.is_owned(), was_withheld: state.was_withheld }
+    }
+}
+
+/// Cleans a message. Returns `true` if its free text was withheld.
+pub(crate) fn clean(server: &AgentServer, uid: InstanceUid, message: &mut wire::AgentToServer) -> bool {
+    if !has_text(message) {
+        return false;
+    }
+    let report = message.remote_config_status.as_ref().map(config_report);
+    Scrub::after(server, uid, report.as_ref()).is_some_and(|scrub| {
+        scrub.message(message);
+        scrub.withholds
+    })
+}
+
+/// Asks an agent for its full state if a report was withheld, and the next one would not be.
+pub(crate) fn request_withheld(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState) {
+    if state.was_withheld && !must_withhold(server, &server.consensus.view().fleet, uid, None, || Contact::of(state)) {
+        state.was_withheld = false;
+        state.session.request_full_state();
+        server.deferred_full_states.lock().insert(uid);
+    }
+}
+
 impl Scrub {
-    /// Returns `None` if the fleet has no secrets.
+    /// Returns `None` if there is nothing to remove or to withhold. Locks the agent's state.
     pub(crate) fn of(server: &AgentServer, uid: InstanceUid) -> Option<Self> {
+        Self::after(server, uid, None)
+    }
+
+    /// Like [`Self::of`], for text that comes with the status of a configuration.
+    fn after(server: &AgentServer, uid: InstanceUid, report: Option<&ConfigReport>) -> Option<Self> {
         let fleet = &server.consensus.view().fleet;
-        fleet.secret_values().next()?;
-        let contents = server.vault.contents(fleet);
-        Some(Self { withholds: !contents.is_complete() && may_have_unreadable(fleet, &contents, uid), contents })
+        let contact = || server.registry.get(uid).map(|agent| Contact::of(&agent.lock())).unwrap_or_default();
+        let withholds = must_withhold(server, fleet, uid, report, contact);
+        (withholds || has_secrets(fleet)).then(|| Self { contents: server.vault.contents(fleet), withholds })
     }
 
     /// Cleans free text, such as an error or a line of a log.
@@ -53,7 +100,7 @@ impl Scrub {
     }
 
     /// Cleans every text in a message. The message is taken apart, so that a new field cannot be overlooked.
-    pub(crate) fn message(&self, message: &mut wire::AgentToServer) {
+    fn message(&self, message: &mut wire::AgentToServer) {
         let wire::AgentToServer {
             agent_description,
             health,
@@ -94,6 +141,9 @@ impl Scrub {
     fn health(&self, health: &mut wire::ComponentHealth) {
         self.text(&mut health.last_error);
         self.replace(&mut health.status, 0);
+        if self.withholds {
+            health.attributes.clear();
+        }
         self.attributes(&mut health.attributes, 0);
         self.entries(&mut health.component_health_map, |component| self.health(component));
     }
@@ -153,7 +203,7 @@ impl Scrub {
 }
 
 /// Returns `true` if a message has anything to clean. A heartbeat has not.
-pub(crate) fn has_text(message: &wire::AgentToServer) -> bool {
+fn has_text(message: &wire::AgentToServer) -> bool {
     message.agent_description.is_some()
         || message.health.is_some()
         || message.effective_config.is_some()
@@ -162,6 +212,54 @@ pub(crate) fn has_text(message: &wire::AgentToServer) -> bool {
         || message.custom_capabilities.is_some()
         || message.custom_message.is_some()
         || message.connection_settings_status.is_some()
+}
+
+fn has_secrets(fleet: &Fleet) -> bool {
+    fleet.secret_values().next().is_some()
+}
+
+/// Returns `true` if an agent may have a value that this node would not find.
+fn must_withhold(
+    server: &AgentServer,
+    fleet: &Fleet,
+    uid: InstanceUid,
+    report: Option<&ConfigReport>,
+    contact: impl FnOnce() -> Contact,
+) -> bool {
+    let lacks_key = || {
+        let contents = server.vault.contents(fleet);
+        !contents.is_complete() && may_have_unreadable(fleet, &contents, uid)
+    };
+    has_secrets(fleet) && lacks_key()
+        || may_be_ahead_of_backup(fleet, uid, report)
+        || !server.liveness.is_alone() && may_be_ahead_of_node(fleet, server.may_act(), uid, report, contact)
+}
+
+/// Returns `true` if an agent may have files that a restore has lost. The backup need not have any secret.
+fn may_be_ahead_of_backup(fleet: &Fleet, uid: InstanceUid, report: Option<&ConfigReport>) -> bool {
+    let agent = || fleet.agent(uid).map(Arc::as_ref);
+    fleet.is_restored()
+        && match report {
+            Some(report) => fleet.may_have_unknown_files(agent(), report),
+            None => agent().is_none_or(|agent| agent.course.is_unverified || agent.course.has_unknown_files),
+        }
+}
+
+/// Returns `true` if another node may have given an agent files from entries that this node has not applied. A node
+/// without a lease may even have missed the first secret.
+fn may_be_ahead_of_node(
+    fleet: &Fleet,
+    has_lease: bool,
+    uid: InstanceUid,
+    report: Option<&ConfigReport>,
+    contact: impl FnOnce() -> Contact,
+) -> bool {
+    if has_lease && !has_secrets(fleet) {
+        return false;
+    }
+    let Contact { is_owner, was_withheld } = contact();
+    let is_unknown = |report| fleet.may_have_unknown_files(fleet.agent(uid).map(Arc::as_ref), report);
+    !(has_lease && is_owner) && (was_withheld || report.map_or(!has_lease && !is_owner, is_unknown))
 }
 
 /// Returns `true` if an agent may have been given a value that this node cannot read.

@@ -9,3 +9,4 @@ pub(super) mod postings;
 pub(super) mod search;
 pub(crate) mod stream_logs;
 mod trials;
+mod unknown_files;

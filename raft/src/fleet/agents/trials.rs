@@ -55,6 +55,7 @@ impl Fleet {
         if update.description.is_some() || update.config.is_some() {
             self.verify_after_restore(now, before, agent);
         }
+        self.follow_unknown_files(before, update, agent);
         // A node may die before it records an offer. The agent's answer then stands for the offer.
         let answered = agent.config.reported().filter(|_| update.config.is_some());
         let offer = match update.sent_hash {
@@ -317,6 +318,7 @@ impl Fleet {
         let may_change_desired = agent.description != before.description
             || has_failed(&agent) != has_failed(before)
             || agent.course.is_unverified != before.course.is_unverified
+            || agent.course.has_unknown_files != before.course.has_unknown_files
             || agent.course.overlay != before.course.overlay
             || agent.course.unrenderable != before.course.unrenderable
             || agent.course.release != before.course.release;

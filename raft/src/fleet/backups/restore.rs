@@ -69,6 +69,11 @@ impl Fleet {
         })
     }
 
+    /// Returns `true` if the fleet has ever been restored or recovered, which its fences show.
+    pub fn is_restored(&self) -> bool {
+        self.meta.fence >= RESTORE_OFFSET
+    }
+
     fn start_new_cluster(
         &mut self,
         restore: &Restore,
@@ -153,6 +158,8 @@ impl Fleet {
             self.time_health(cx.fleet_time, &mut agent, false);
             if agent.reports_status() {
                 Arc::make_mut(&mut agent.course).is_unverified = true;
+            } else if agent.config.sent_hash.is_some() {
+                Arc::make_mut(&mut agent.course).has_unknown_files = true;
             }
             self.put_agent(cx, agent);
         }

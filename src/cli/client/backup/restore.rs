@@ -49,7 +49,7 @@ const RESTORED: Renderers<Restored> = Renderers {
         ]);
         let secrets = (!unreadable_secrets.is_empty()).then(|| {
             format!(
-                "8. Backups do not contain the secrets key. Write the exported key to {}.\n   \
+                "9. Backups do not contain the secrets key. Write the exported key to {}.\n   \
                  If it is lost, run `ampora secrets key rotate --discard-values`, and set these secrets again: {}\n",
                 cell(key_file),
                 joined(unreadable_secrets, ", "),
@@ -67,7 +67,9 @@ const RESTORED: Renderers<Restored> = Renderers {
              5. Tokens that were revoked after the backup work again: ampora tokens list\n\
              6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
              7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
-                rollout in their group: ampora rollouts start GROUP --config NAME@V\n{}",
+                rollout in their group: ampora rollouts start GROUP --config NAME@V\n\
+             8. Secrets have the values of the backup, and agents get them even if they were revoked since. Store the\n   \
+                current values again before you start a rollout: ampora secrets put NAME --revoke-old\n{}",
             secrets.unwrap_or_default(),
         )
     },

@@ -142,6 +142,7 @@ pub(super) fn course() -> Arc<Course> {
         group,
         is_native: true,
         is_unverified: false,
+        has_unknown_files: false,
         release,
         trial: Some(trial),
         telemetry: Some(crate::rows::telemetry_offer()),

@@ -61,3 +61,26 @@ fn a_group_without_a_release_has_no_rollout_to_start() {
     restore(&mut log);
     assert_eq!(log.put(PutGroup { assign: Assign::Keep, ..start(0, None) }), Err(Rejection::NoChange("g".into())));
 }
+
+#[test]
+fn an_agent_has_unknown_files_until_it_has_applied_known_ones() {
+    let has_them = |log: &Log, n| log.agent(n).course.has_unknown_files;
+    let mut log = Log::settled();
+    connect(&mut log, 5, 9);
+    assert!(!has_them(&log, 5), "without a restore, the files come from another server");
+
+    restore(&mut log);
+    // The backup does not know agents 6 and 7.
+    for (n, version) in [(1, 1), (2, 9), (5, 9), (6, 9), (7, 1)] {
+        connect(&mut log, n, version);
+    }
+    assert_eq!([1, 2, 5, 6, 7].map(|n| has_them(&log, n)), [false, true, false, true, false]);
+
+    log.put(start(2, None)).unwrap();
+    for (version, status) in [(9, ConfigStatus::Applied), (2, ConfigStatus::Applying), (2, ConfigStatus::Failed)] {
+        log.update(2, status_update(version, status, ""));
+        assert!(has_them(&log, 2), "{status:?}");
+    }
+    log.update(2, status_update(2, ConfigStatus::Applied, ""));
+    assert!(!has_them(&log, 2));
+}
