@@ -324,6 +324,9 @@ pub struct RunningVersion {
     pub agents: usize,
     pub hash: String,
     pub name: Arc<str>,
+    /// The parts, each as `NAME@VERSION`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
     pub version: u32,
 }
 
@@ -347,6 +350,9 @@ pub struct Quarantine {
     /// The most frequent error of those agents.
     pub message: String,
     pub name: Arc<str>,
+    /// The parts, each as `NAME@VERSION`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
     /// A summary with the number of failures and that error.
     pub reason: String,
     pub since: String,

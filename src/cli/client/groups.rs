@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::{Group, GroupList, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_rest::groups::{
+    Group, GroupList, GroupVersion, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, Quarantine, SHOW_GROUP,
+};
 use ampora_rest::rollouts::RolloutPlan;
 use clap::Subcommand;
 use http::StatusCode;
@@ -309,8 +311,9 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(quarantine) = &group.quarantined {
-        let text = format!("{}@{}: {}", cell(&quarantine.name), quarantine.version, cell(&quarantine.reason));
-        lines.push(("quarantined", text));
+        let Quarantine { hash, name, parts, version, .. } = quarantine.clone();
+        let version = GroupVersion { hash, name, parts, version };
+        lines.push(("quarantined", format!("{}: {}", cell(version), cell(&quarantine.reason))));
         let error = quarantine.message.trim_end();
         let is_shortened = error.contains('\n') || quarantine.reason.ends_with('…');
         lines.extend(is_shortened.then(|| ("error", escape_lines(error))));

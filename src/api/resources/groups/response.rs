@@ -1,14 +1,12 @@
 //! The API representation of groups.
 
-use std::sync::Arc;
-
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::groups::{group_version, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
-use ampora_rest::groups::{self as rest, GroupWindow, Quarantine, RunningVersion};
+use ampora_rest::groups::{self as rest, GroupVersion, GroupWindow, Quarantine, RunningVersion};
 use ampora_view::redact;
 
 use crate::resources::rollouts::plan_body;
@@ -82,12 +80,8 @@ pub(super) fn hide_values(variables: &mut Variables) {
 }
 
 fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {
-    RunningVersion {
-        agents,
-        hash: version.hash.to_string(),
-        name: Arc::clone(&version.configuration),
-        version: version.version,
-    }
+    let GroupVersion { hash, name, parts, version } = group_version(version);
+    RunningVersion { agents, hash, name, parts, version }
 }
 
 /// Returns the current batch, if a slow start is in progress.
@@ -108,6 +102,7 @@ fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
         hash: version.hash,
         message: redact::text(&quarantine.message).into_owned(),
         name: version.name,
+        parts: version.parts,
         reason: redact::text(&quarantine.reason()).into_owned(),
         since: rfc3339(quarantine.since),
         version: version.version,

@@ -200,6 +200,7 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         hash: "hash3".to_owned(),
         message: "Agent exited unexpectedly\ninvalid keys: timeuot\n".to_owned(),
         name: "edge".into(),
+        parts: vec!["export@2".to_owned()],
         reason: "1 agent failed: invalid keys: timeuot".to_owned(),
         since: A_MINUTE_AGO.to_owned(),
         version: 3,
