@@ -51,6 +51,8 @@ pub enum ChangeError {
     /// Some members of the group have parts that give different values to one setting.
     #[error("in group {group}, {conflict}, and the later part does not override")]
     PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
+    #[error("agents of {group} would get the same files as with {version}, which is quarantined")]
+    RepeatsQuarantine { group: Arc<str>, version: GroupVersion },
     #[error("{version} uses components that connected agents of {group} lack")]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
     #[error(

@@ -22,6 +22,7 @@ pub mod names;
 pub mod parts;
 mod planning;
 pub mod preview;
+mod quarantines;
 mod render;
 mod request;
 pub mod rollouts;

@@ -6,11 +6,12 @@ use ampora_base::timestamp::{parse_rfc3339, rfc3339};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::PARTS_MAX;
 use ampora_raft::proposal::{Assign, Edit, PutGroup};
-use ampora_raft::records::{Group, Part};
+use ampora_raft::records::{Group, Part, ReleaseRef};
 use ampora_raft::selector::Selector;
 use ampora_rest::groups as rest;
 use ampora_time::WallTime;
 
+use crate::groups::group_version;
 use crate::names::{parse_group_selector, validate_name};
 use crate::versions::find_configuration;
 use crate::{ChangeError, ChangeRequest};
@@ -102,15 +103,30 @@ pub fn parts_body(group: &Group) -> Vec<rest::Part> {
 }
 
 /// Adds an edit to `request` for each group whose release has an older version of the configuration `name`, as its
-/// configuration or as a part. Returns the number of the newest version.
+/// configuration or as a part. Returns the number of the newest version, and a note for each group that is skipped.
+///
+/// A group whose release is quarantined is skipped, unless this configuration alone can be at fault. Its new release
+/// would otherwise offer the rest of the quarantined one again.
 ///
 /// # Errors
 /// Fails if the configuration does not exist.
-pub fn move_to_newest(fleet: &Fleet, name: &str, request: &mut ChangeRequest) -> Result<u32, ChangeError> {
-    let newest = find_configuration(fleet, name)?.newest;
+pub fn move_to_newest(
+    fleet: &Fleet,
+    name: &str,
+    request: &mut ChangeRequest,
+) -> Result<(u32, Vec<String>), ChangeError> {
+    let (newest, mut notes) = (find_configuration(fleet, name)?.newest, Vec::new());
     for group in fleet.groups(None) {
         let Some(release) = &group.assigned else { continue };
         if !release.versions().any(|(used, number, _)| **used == *name && number != newest) {
+            continue;
+        }
+        if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
+            let (group, version) = (&group.name, group_version(release));
+            notes.push(format!(
+                "{group} is skipped, because {version} is quarantined there and {name} may not be the cause; \
+                 correct it, or give it up with `ampora groups revert {group}`"
+            ));
             continue;
         }
         let mut permanent = DeclaredPart::all_of(release.parts());
@@ -124,5 +140,15 @@ pub fn move_to_newest(fleet: &Fleet, name: &str, request: &mut ChangeRequest) ->
             ..PutGroup::default()
         }));
     }
-    Ok(newest)
+    Ok((newest, notes))
+}
+
+/// Returns `true` if the configuration `name` is all that a release changes in the settled one.
+fn differs_only_in(name: &str, release: &ReleaseRef, settled: Option<&ReleaseRef>) -> bool {
+    let rest = |release: &ReleaseRef| {
+        let base = (*release.configuration != *name).then(|| release.base().into_owned());
+        let parts = release.parts().iter().filter(|part| *part.configuration != *name);
+        (base, parts.cloned().collect::<Vec<_>>())
+    };
+    rest(release) == settled.map(rest).unwrap_or_default()
 }

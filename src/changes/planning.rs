@@ -16,7 +16,7 @@ use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden, secrets};
+use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden, quarantines, secrets};
 
 /// A change that has passed all checks.
 pub struct Planned {
@@ -61,6 +61,7 @@ impl ChangeContext<'_> {
 
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
         secrets::check_invited(&comparison)?;
+        quarantines::check(&comparison).await?;
         let (impact, matches) = measure(&comparison).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;

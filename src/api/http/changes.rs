@@ -83,6 +83,7 @@ impl From<ChangeError> for Problem {
                 (Code::VariablesMissing, names.iter().map(describe).collect())
             }
             ChangeError::PartsConflict { .. } => (Code::PartsConflict, vec![at("/parts", &detail)]),
+            ChangeError::RepeatsQuarantine { .. } => (Code::VersionQuarantined, Vec::new()),
             ChangeError::ComponentsMissing { missing, .. } => {
                 (Code::ComponentsMissing, missing.iter().map(describe_missing).collect())
             }

@@ -22,7 +22,8 @@ pub(super) fn route() -> Route {
     Route::change(ROLL_OUT_CONFIGURATION, roll_out)
         .description(
             "Moves the groups that use an older version, as their configuration or as a part, in one change. Each group \
-             follows its own plan. Temporary parts keep their versions.",
+             follows its own plan. Temporary parts keep their versions. A group whose release is quarantined is \
+             skipped with a note, unless this configuration alone can be the cause.",
         )
         .example(json!({}))
         .returns(200, "The groups and the effect")
@@ -53,9 +54,11 @@ impl Plannable for ToNewest {
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, Self::Report), Problem> {
         let mut request = self.request.clone();
-        let newest = move_to_newest(&view.fleet, &self.name, &mut request)?;
+        let (newest, skipped) = move_to_newest(&view.fleet, &self.name, &mut request)?;
         let groups = request.parts.keys().cloned().collect();
-        Ok((context.plan(view, request).await?, (newest, groups)))
+        let mut planned = context.plan(view, request).await?;
+        planned.effect.notes.extend(skipped);
+        Ok((planned, (newest, groups)))
     }
 }
 

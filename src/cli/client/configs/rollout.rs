@@ -38,8 +38,10 @@ pub(super) async fn run(context: &CommandContext, args: RolloutArgs) -> Result<(
 
 fn text(MovedGroups { dry_run, effect, groups, name, version }: &MovedGroups) -> String {
     let (version, names) = (format!("{}@{version}", cell(name)), joined(groups, ", "));
-    if groups.is_empty() {
+    if groups.is_empty() && effect.notes.is_empty() {
         format!("no group uses a version older than {version}\n")
+    } else if groups.is_empty() {
+        format!("{version} goes to no group\n{}", effect::text(effect, if *dry_run { Run::Dry } else { Run::Real }))
     } else if *dry_run {
         format!("{version} would go to {names}\n{}{DRY_RUN_NOTICE}", effect::text(effect, Run::Dry))
     } else {
