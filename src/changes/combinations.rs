@@ -12,7 +12,7 @@ use ampora_collector::template::Place;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::Edit;
-use ampora_raft::records::{Group, Release, TemporaryPart, UsedSecrets};
+use ampora_raft::records::{Group, Part, Release, TemporaryPart, UsedSecrets};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
@@ -119,7 +119,13 @@ impl Check<'_, '_> {
                         parts[index].configuration
                     ));
                 }
-                other => drop(other?),
+                Err(error) => return Err(error),
+                Ok(_) if members.combinations.is_empty() || is_settled(group, &parts[index]) => {}
+                Ok(_) => notes.push(format!(
+                    "no member of {name} gets {} yet, so the rollout cannot try it: once the release has settled, \
+                     agents that come to match it get it at once",
+                    parts[index].configuration
+                )),
             }
         }
         Ok(notes)
@@ -166,6 +172,10 @@ impl Check<'_, '_> {
                 .or(note)),
         }
     }
+}
+
+fn is_settled(group: &Group, part: &Part) -> bool {
+    group.settled.as_ref().is_some_and(|settled| settled.parts().contains(part))
 }
 
 /// Returns the rule and the origin of the first error. Its message could quote a variable.

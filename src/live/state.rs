@@ -165,3 +165,11 @@ pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bo
         && trial.is_some_and(keeps_withdrawn)
         && open().is_none_or(|open| !open.is_active())
 }
+
+/// Returns `true` if the agent still runs a temporary part that has ended, because it can be offered nothing.
+pub fn keeps_ended_part(record: &AgentRecord, desired: &Desired) -> bool {
+    desired.version.is_none()
+        && !record.course.is_unverified
+        && record.running_hash().is_some()
+        && record.course.overlay.as_ref().is_some_and(|overlay| overlay.has_ended_part())
+}

@@ -38,6 +38,7 @@ named_enum! {
         Held = "held",
         CannotRender = "cannot_render",
         Stranded = "stranded",
+        EndedPart = "ended_part",
         DataLoss = "data_loss",
         SecretsKeyMissing = "secrets_key_missing",
         SecretsKeyNotExported = "secrets_key_not_exported",

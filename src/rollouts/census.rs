@@ -41,6 +41,8 @@ pub struct Census {
     pub(crate) unchanged: Tally,
     /// The number of those that work, and that the selector of the current stage matches.
     pub(crate) unchanged_in_stage: u32,
+    /// Whether the rollout would wait for a connected member now, if the release could be rendered for it.
+    pub(crate) has_unrenderable: bool,
     /// The members that later stages can cover.
     pub(crate) coverage: Coverage,
     /// The named agents of the current stage.
@@ -86,8 +88,11 @@ impl<'a> Censuses<'a> {
     /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
     pub fn add(&mut self, agent: &AgentRecord) {
         let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
-        let of_group = group.and_then(|group| fleet.open_rollout(&group.name));
-        let of_group = of_group.filter(|open| agent.takes_part(&open.to)).map(|open| open.id);
+        let open = group.and_then(|group| fleet.open_rollout(&group.name));
+        let of_group = open.filter(|open| agent.takes_part(&open.to)).map(|open| open.id);
+        if let Some(census) = open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id)) {
+            census.add_unable(fleet, agent);
+        }
         let of_trial = agent.trial().and_then(|trial| fleet.rollout_of(trial)).map(|rollout| rollout.id);
         for id in of_group.into_iter().chain(of_trial.filter(|id| Some(*id) != of_group)) {
             if let Some(census) = self.by_rollout.get_mut(&id) {
@@ -118,6 +123,7 @@ impl Census {
             waiting: Tally::default(),
             unchanged: Tally::default(),
             unchanged_in_stage: 0,
+            has_unrenderable: false,
             coverage: Coverage::default(),
             named: Vec::new(),
             guest_votes: BTreeMap::new(),
@@ -185,6 +191,20 @@ impl Census {
             if trial.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
+    }
+
+    /// Notes a member that takes no part in the rollout.
+    fn add_unable(&mut self, fleet: &Fleet, agent: &AgentRecord) {
+        let rollout = &self.rollout;
+        let is_awaited = rollout.settled_at.is_some() || rollout.stage_of(agent) == rollout.stages.len().checked_sub(1);
+        self.has_unrenderable |=
+            is_awaited && fleet.session_valid(agent) && agent.accepts_config() && agent.has_kind_for(&rollout.to);
+    }
+
+    /// Returns `true` if members run the release without having been sent it, and no other agent has it or waits for it.
+    pub(crate) fn is_untried(&self) -> bool {
+        let reached = self.reached();
+        self.unchanged.present() > 0 && self.waiting.present() == 0 && reached.members() == reached[Standing::Absent]
     }
 
     /// Returns the enrollment token of an agent if the agent is a guest.

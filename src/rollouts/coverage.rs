@@ -113,10 +113,11 @@ impl Coverage {
         placements.select_nth_unstable(last_index).1.saturating_add(1)
     }
 
-    /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are.
+    /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are. Without
+    /// members, the threshold covers that share of the agents that come to need the release.
     fn threshold(&mut self, percent: u32) -> u64 {
-        if percent >= 100 {
-            return u64::MAX;
+        if percent >= 100 || self.is_empty() {
+            return share_of_range(percent);
         }
         let target_count = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
         let Some(last_index) = target_count.checked_sub(self.covered + 1) else {
@@ -127,17 +128,21 @@ impl Coverage {
     }
 }
 
+/// Returns the threshold that covers `percent` of all possible placements.
+fn share_of_range(percent: u32) -> u64 {
+    u64::MAX.div_ceil(100).saturating_mul(percent.into())
+}
+
 /// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents that it
 /// no longer covers, which the stage must list by uid.
 ///
 /// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
 /// at that placement would cover too many of the agents that join later.
 pub fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
-    let nominal_threshold = u64::MAX.div_ceil(100).saturating_mul(percent.into());
     added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
     // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
     let threshold_min = added.get(STAGE_NAMED_MAX).map_or(0, |agent| agent.placement.saturating_add(1));
-    let threshold = threshold.min(nominal_threshold.max(threshold_min));
+    let threshold = threshold.min(share_of_range(percent).max(threshold_min));
     let listed_agents = added.iter().take_while(|agent| agent.placement >= threshold);
     (threshold, listed_agents.map(|agent| agent.uid).collect())
 }

@@ -68,8 +68,8 @@ impl OverlayPlanner {
                 Some(_) => continue,
                 None => 1,
             };
-            // Only a healthy agent can show that a part does harm.
-            candidates.sort_by_key(|agent| agent.is_unhealthy());
+            // Only an agent that works can show that a part does harm.
+            candidates.sort_by_cached_key(|agent| (fleet.is_failing(agent), agent.is_unhealthy()));
             let batch: Vec<_> = candidates.iter().take(size).map(|agent| (agent.uid, agent.is_unhealthy())).collect();
             agents.extend(batch.iter().map(|(uid, _)| *uid));
             self.0.insert(group, Batch { agents: batch, started_at: now });
@@ -77,7 +77,8 @@ impl OverlayPlanner {
         agents.chunks(AGENTS_STEP).map(|agents| MoveOverlays { ended: Vec::new(), agents: agents.to_vec() }).collect()
     }
 
-    /// Returns the parts whose time is over, and those with which an agent has failed or has become unhealthy.
+    /// Returns the parts whose time is over, and those with which an agent has failed or has become unhealthy,
+    /// unless it was failing before.
     fn ended_parts(&self, fleet: &Fleet, now: FleetTime, wall_time: Option<WallTime>) -> Vec<EndedPart> {
         let refused =
             fleet.agents_with_overlay().filter_map(|it| Some((it, it.course.overlay.as_ref()?.failure.clone()?)));
@@ -90,7 +91,8 @@ impl OverlayPlanner {
             ended.entry((Arc::clone(&group.name), index)).or_insert(part);
         };
         for (agent, error) in refused.chain(hurt) {
-            let (Some(group), Some(overlay)) = (fleet.group_of(agent), &agent.course.overlay) else { continue };
+            let overlay = agent.course.overlay.as_ref().filter(|overlay| !overlay.was_failing);
+            let Some((group, overlay)) = fleet.group_of(agent).zip(overlay) else { continue };
             for (index, it) in group.temporary.iter().enumerate() {
                 if it.part.applies_to(agent) && overlay.parts.iter().any(|held| held.part.adds_same_as(&it.part)) {
                     end(group, index, Some(Arc::clone(&error)));

@@ -101,7 +101,8 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         Next::Take(step) => (Some(step), None),
         Next::Until(at) => (None, Some(at)),
         Next::Blocked(obstacle) => {
-            progress.obstacle = Some(obstacle);
+            let cannot_render = obstacle == Obstacle::NoAgent && census.has_unrenderable;
+            progress.obstacle = Some(if cannot_render { Obstacle::CannotRender } else { obstacle });
             (None, None)
         }
         Next::Idle => (None, None),
@@ -150,6 +151,7 @@ impl Planner<'_> {
             counts: all.shown,
             stages: stages.collect(),
             failures: census.failures.clone(),
+            is_untried: self.rollout.is_active() && census.is_untried(),
             ..Progress::default()
         };
         // The numbers show how far the rollout came, so they do not fall while its agents return.
@@ -299,7 +301,9 @@ impl Planner<'_> {
     /// Names other members in place of the agents that have left a stage without a selector, or can give no evidence.
     fn replace(&self, stage: &Tally, opened: &OpenedStage) -> Option<Step> {
         let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
-        let is_meant_empty = opened.size == 0 && stage.members() == 0;
+        // The earlier stages cover its share. If they are empty too, no member needed the release when it opened.
+        let is_meant_empty =
+            opened.size == 0 && stage.members() == 0 && self.census.stages.iter().any(|it| it.members() > 0);
         if has_selector
             || is_meant_empty
             || !self.rollout.may_offer()

@@ -82,6 +82,11 @@ pub struct Overlay {
     pub parts: Vec<Arc<TemporaryPart>>,
     /// The error with which the agent has failed while it had the parts. They no longer apply to it.
     pub failure: Option<Arc<str>>,
+    /// Whether the agent had refused its files before it got the parts, and has confirmed none since. Its failure then
+    /// says nothing about them.
+    pub was_failing: bool,
+    /// The [hashes](Source::hash) of the temporary parts in the files that the agent was sent last.
+    pub sent: Vec<ConfigHash>,
 }
 
 /// An offer that the agent's node could not make, because its parts conflict or a value is refused.
@@ -144,6 +149,11 @@ impl Overlay {
     /// Returns the parts that apply to the agent.
     pub fn active(&self) -> &[Arc<TemporaryPart>] {
         if self.failure.is_some() { &[] } else { &self.parts }
+    }
+
+    /// Returns `true` if the files that the agent was sent last have a part that no longer applies to it.
+    pub fn has_ended_part(&self) -> bool {
+        self.sent.iter().any(|sent| self.active().iter().all(|it| it.part.source.hash != *sent))
     }
 }
 

@@ -228,6 +228,8 @@ pub struct Progress {
     pub failures: Vec<RolloutFailure>,
     /// The reason why the rollout cannot continue by itself at present.
     pub obstacle: Option<Obstacle>,
+    /// Whether the release changes nothing for any connected member, so that no agent has tried it.
+    pub is_untried: bool,
     /// The verdict of the data gate; `None` if it has judged no agent.
     pub data: Option<Arc<DataCheck>>,
 }
@@ -284,6 +286,8 @@ pub enum Obstacle {
     DataInDoubt,
     /// The data gate has no evidence, and the plan requires some.
     NoData,
+    /// The release cannot be rendered for the connected agents of the stage.
+    CannotRender,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.

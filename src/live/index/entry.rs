@@ -11,7 +11,7 @@ use ampora_time::WallTime;
 
 use super::Trigrams;
 use crate::flow::{Standing, Standings};
-use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, withheld};
+use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,6 +56,8 @@ pub struct Assignment {
     pub has_failed: bool,
     /// Whether the agent keeps a withdrawn release for lack of a way back.
     pub is_stranded: bool,
+    /// Whether the agent keeps a temporary part that has ended.
+    pub keeps_ended_part: bool,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
     /// The rollout that made the agent's last offer, or that continues it.
@@ -109,6 +111,7 @@ impl IndexedAgent {
                 withheld: withheld(record, &desired).cloned(),
                 has_failed: desired.has_failed,
                 is_stranded: is_stranded(record, &desired, fleet),
+                keeps_ended_part: keeps_ended_part(record, &desired),
                 desired: desired.version,
                 rollout: group.and_then(|group| group.rollout),
                 offered_in: record.trial().and_then(|trial| fleet.rollout_of(trial).map(|it| it.id).or(trial.rollout)),

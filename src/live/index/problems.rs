@@ -16,7 +16,7 @@ use super::{AgentIndex, IndexedAgent, LEAF_SIZE};
 /// The maximum number of agent groups listed for a problem.
 const GROUPS_MAX: usize = 10;
 
-/// A problem of an agent. An agent is counted only for the first kind that applies, and for `Stranded`.
+/// A problem of an agent. An agent is counted only for the first kind that applies, and for the last two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
     /// The group's version, or the way back, failed on the agent.
@@ -35,6 +35,8 @@ pub enum ProblemKind {
     CannotRender,
     /// The agent keeps a withdrawn release for lack of a way back.
     Stranded,
+    /// The agent keeps a temporary part that has ended, because it can be offered nothing.
+    EndedPart,
 }
 
 impl ProblemKind {
@@ -83,9 +85,13 @@ pub(super) struct Problems {
 impl Problems {
     /// Adds an agent if `delta` is 1, and removes it if `delta` is -1.
     pub(super) fn update(&mut self, agent: &IndexedAgent, delta: isize) {
-        let is_stranded = agent.assignment.is_stranded && agent.condition != Condition::Disconnected;
-        let stranded = (Cause { kind: ProblemKind::Stranded, pattern: None }, agent.record.last_change);
-        for (cause, since) in Cause::of(agent).into_iter().chain(is_stranded.then_some(stranded)) {
+        let further = [
+            agent.assignment.is_stranded.then_some(ProblemKind::Stranded),
+            agent.assignment.keeps_ended_part.then_some(ProblemKind::EndedPart),
+        ];
+        let further = further.into_iter().flatten().filter(|_| agent.condition != Condition::Disconnected);
+        let further = further.map(|kind| (Cause { kind, pattern: None }, agent.record.last_change));
+        for (cause, since) in Cause::of(agent).into_iter().chain(further) {
             self.count(agent, cause, since, delta);
         }
     }
@@ -169,6 +175,7 @@ impl Cause {
             ProblemKind::Held => "config=held, state in (healthy, unknown)",
             ProblemKind::CannotRender => "config=cannot_render, state in (healthy, unknown)",
             ProblemKind::Stranded => "config=stranded, state!=disconnected",
+            ProblemKind::EndedPart => "config=ended_part, state!=disconnected",
         };
         let test = match &self.pattern {
             Some(pattern) if pattern.contains('*') => Test::Like(shorten(pattern).into()),

@@ -25,6 +25,9 @@ const DRIFTED: &str = "drifted";
 /// The value of `config` that matches every agent that keeps a withdrawn release for lack of a way back.
 const STRANDED: &str = "stranded";
 
+/// The value of `config` that matches every agent that keeps a temporary part after its end.
+const ENDED_PART: &str = "ended_part";
+
 /// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
 pub struct AgentFilter {
@@ -164,7 +167,10 @@ impl AgentFilter {
                 .into_iter()
                 .any(|text| is_hit(Some(text)) || values(test).iter().any(|part| contains_ignoring_case(text, part)))
         } else {
-            is_hit(broader_value(&column, agent)) || is_hit(column.value(agent, self.role).as_deref())
+            let keeps_ended_part = column == Column::Reserved(ReservedKey::Config) && agent.assignment.keeps_ended_part;
+            keeps_ended_part && is_hit(Some(ENDED_PART))
+                || is_hit(broader_value(&column, agent))
+                || is_hit(column.value(agent, self.role).as_deref())
         };
         Some(has_hit != is_negative)
     }
@@ -205,7 +211,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
         Some(ReservedKey::Config) => {
-            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED]).collect()
+            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED, ENDED_PART]).collect()
         }
         Some(ReservedKey::Flow) => FlowState::ALL.iter().map(|state| state.as_str()).collect(),
         _ => return Ok(()),

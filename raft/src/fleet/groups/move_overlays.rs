@@ -80,6 +80,12 @@ impl Fleet {
         held.len() == due.len() && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
     }
 
+    /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
+    pub fn is_failing(&self, agent: &AgentRecord) -> bool {
+        agent.course.overlay.as_ref().is_some_and(|overlay| overlay.was_failing)
+            || self.desired(agent).version.is_some_and(|release| agent.has_refused(&release) && !agent.runs(&release))
+    }
+
     /// Iterates over the agents whose overlay has parts, in the order of their UIDs.
     pub fn agents_with_overlay(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
         (&self.derived.with_overlay).into_iter().filter_map(|uid| self.agents.get(uid))
@@ -106,7 +112,9 @@ impl Fleet {
         let parts = self.due_parts(&before).into_iter().cloned().collect();
         let mut agent = (*before).clone();
         let course = Arc::make_mut(&mut agent.course);
-        course.overlay = Some(Arc::new(Overlay { key: self.meta.hash_key.for_offers(), parts, failure: None }));
+        let (key, was_failing) = (self.meta.hash_key.for_offers(), self.is_failing(&before));
+        let sent = before.course.overlay.as_ref().map(|old| old.sent.clone()).unwrap_or_default();
+        course.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent }));
         if let Some(trial) = &mut course.trial {
             trial.bad_health.expects_restart = true;
         }
@@ -129,7 +137,8 @@ impl Fleet {
         has_parts
     }
 
-    /// Removes an empty overlay once the agent has confirmed its files, and withdraws the parts if it has refused them.
+    /// Notes which parts an agent was sent. Removes an empty overlay once the agent has confirmed its files, and
+    /// withdraws the parts if it has refused them.
     pub(in crate::fleet) fn follow_overlay(&self, agent: &mut AgentRecord) {
         let Some(overlay) = agent.course.overlay.clone() else {
             return;
@@ -137,7 +146,13 @@ impl Fleet {
         let Some(release) = self.desired(agent).version else {
             return;
         };
-        if overlay.parts.is_empty() && agent.stays_on(&release) {
+        let is_confirmed = agent.stays_on(&release);
+        if is_confirmed || agent.config.sent_hash == Some(agent.hash_of(&release)) {
+            let sent = overlay.active().iter().map(|it| it.part.source.hash).collect();
+            let followed = Overlay { was_failing: overlay.was_failing && !is_confirmed, sent, ..(*overlay).clone() };
+            Arc::make_mut(&mut agent.course).overlay = Some(Arc::new(followed));
+        }
+        if overlay.parts.is_empty() && is_confirmed {
             Arc::make_mut(&mut agent.course).overlay = None;
         } else if agent.has_refused(&release) {
             let error = Arc::clone(&agent.config.error);

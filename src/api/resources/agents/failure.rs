@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ampora_live::state::withheld;
+use ampora_live::state::{keeps_ended_part, withheld};
 use ampora_proto::excerpt::CUT;
 use ampora_raft::fleet::Desired;
 use ampora_raft::ids::InstanceUid;
@@ -84,6 +84,21 @@ pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<St
 
 /// Returns a suggested action, given the agent's redacted error.
 pub(super) fn hint(
+    condition: ConfigCondition,
+    record: &AgentRecord,
+    desired: &Desired,
+    error: &str,
+) -> Cow<'static, str> {
+    let hint = condition_hint(condition, record, desired, error);
+    if !keeps_ended_part(record, desired) {
+        return hint;
+    }
+    let separator = if hint.is_empty() { "" } else { "; " };
+    format!("a temporary part has ended, but stays until the agent can be offered a configuration{separator}{hint}")
+        .into()
+}
+
+fn condition_hint(
     condition: ConfigCondition,
     record: &AgentRecord,
     desired: &Desired,

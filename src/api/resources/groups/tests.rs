@@ -13,8 +13,10 @@ mod content;
 mod kinds;
 mod parts;
 mod plans;
+mod quarantined_parts;
 mod settings;
 mod temporary_parts;
+mod untried_parts;
 mod variables;
 
 async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {

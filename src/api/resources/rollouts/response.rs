@@ -23,6 +23,9 @@ use crate::http::backend::Now;
 /// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
 const OTHER_MESSAGES: &str = "other messages";
 
+/// The reason of a rollout whose confirmations are no evidence.
+const UNTRIED: &str = "no agent has tried the version, because it changes nothing for the connected members";
+
 /// Builds the representation of a rollout at the time `now`.
 pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::Rollout {
     let record = &*with_current_schedule(record, now);
@@ -140,6 +143,9 @@ fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime>
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
 /// that there is none.
 fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<WallTime>) {
+    if record.state == RolloutState::Succeeded && record.progress.is_untried {
+        return (UNTRIED.to_owned(), None);
+    }
     if record.state != RolloutState::Running {
         let stranded = match record.progress.counts.stranded {
             0 => String::new(),
@@ -155,7 +161,8 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
         (None, Some(until)) => ("", Some(until)),
         _ => {
             let until = phase::watched_until(record, fleet.rollout_rules()).or_else(|| phase::soaks_until(record));
-            let reason = record.progress.obstacle.map_or("", |obstacle| explain_obstacle(record, obstacle));
+            let untried = if record.progress.is_untried { UNTRIED } else { "" };
+            let reason = record.progress.obstacle.map_or(untried, |obstacle| explain_obstacle(record, obstacle));
             (reason, future_wall_time(until, now))
         }
     };
@@ -163,10 +170,11 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
 }
 
 fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
-    let is_in_stage = record.staged_plan().is_some() && record.settled_at.is_none();
+    let is_in_stage = record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none();
     match obstacle {
         Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
         Obstacle::NoAgent => "no agent that can run the version is connected",
+        Obstacle::CannotRender => "the version cannot be rendered for the agents that are next (config=cannot_render)",
         Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
         Obstacle::NoWorkingAgent => "no agent runs the version in good health",
         Obstacle::Outnumbered => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_changes::groups::group_version;
 use ampora_flow::Verdict;
 use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
@@ -86,7 +87,7 @@ pub(super) fn warning(code: ConcernCode, text: String, since: WallTime) -> Conce
 /// Returns a concern if the version that is assigned to the group is quarantined.
 fn of_quarantine(fleet: &Fleet, group: &Group) -> Option<Concern> {
     let (assigned, quarantine) = (group.assigned.as_ref()?, fleet.assigned_quarantine(group)?);
-    let text = format!("{}@{} is quarantined in {}", assigned.configuration, assigned.version, group.name);
+    let text = format!("{} is quarantined in {}", group_version(assigned), group.name);
     // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
     let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == quarantine.release.id && rollout.gate.is_some();
     let own = fleet.rollouts(None).filter(is_cause).find(|rollout| rollout.group == group.name);
@@ -103,7 +104,7 @@ fn of_quarantine(fleet: &Fleet, group: &Group) -> Option<Concern> {
 fn of_paused_rollout(rollout: &Rollout) -> Option<Concern> {
     let Rollout { to, group, .. } = rollout;
     (rollout.state == RolloutState::Paused).then(|| {
-        let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
+        let text = format!("The rollout of {} to {group} is paused", group_version(to));
         let paused = Concern {
             message: (!rollout.reason.is_empty()).then(|| redact::shared(&rollout.reason)),
             groups: vec![Arc::clone(group)],
@@ -153,6 +154,9 @@ fn of_agents(problem: SharedProblem) -> Concern {
             "keeps a withdrawn version and has no way back",
             "keep a withdrawn version and have no way back",
         ),
+        ProblemKind::EndedPart => {
+            (ConcernCode::EndedPart, "keeps a temporary part that has ended", "keep a temporary part that has ended")
+        }
         ProblemKind::NoCapability => {
             (ConcernCode::NoCapability, "does not accept remote configuration", "do not accept remote configuration")
         }

@@ -94,7 +94,8 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
     let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
-    Progress { counts, stages, failures: vec![failure], obstacle, data: obstacle.map(|it| data_check(it as usize)) }
+    let data = obstacle.filter(|it| *it != Obstacle::CannotRender).map(|it| data_check(it as usize));
+    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data }
 }
 
 /// Returns a check with the verdict and the cause that have this index.
@@ -150,6 +151,8 @@ pub(super) fn course() -> Arc<Course> {
             key: HashKey([5; 32]),
             parts: vec![temporary_part()],
             failure: Some("no".into()),
+            was_failing: true,
+            sent: vec![hash(6)],
         })),
         unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
     })
@@ -178,6 +181,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         Obstacle::NoVerdict,
         Obstacle::DataInDoubt,
         Obstacle::NoData,
+        Obstacle::CannotRender,
     ];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
     STATES.into_iter().enumerate().map(move |(n, state)| Rollout {

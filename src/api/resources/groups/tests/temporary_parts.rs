@@ -123,3 +123,68 @@ async fn a_temporary_part_is_checked_like_any_other() {
     app.advance_wall_time(LIFETIME_MS);
     put_parts(&app, parts).await.problem(422, "validation_failed");
 }
+
+/// Gives `prod` a settled release that needs the label `zone`. The last agent lacks it.
+async fn zoned_app() -> (TestApp, [InstanceUid; 3]) {
+    let (app, agents) = app().await;
+    app.upload_version("edge", &format!("{BASE}extensions: {{note: {{zone: '${{ampora:label.zone}}'}}}}\n")).await;
+    put_group(&app, "prod", json!({"configuration": {"name": "edge"}})).await.ok(200);
+    app.answer_offers(&agents[..2], ConfigStatus::Applied, "");
+    app.advance_fleet_time(app.memory.view().fleet.rollout_rules().confirm_timeout_ms + 1);
+    app.plan_rollouts();
+    (app, agents)
+}
+
+async fn set_labels(app: &TestApp, uid: InstanceUid, labels: Value) {
+    app.write(Method::PUT, &format!("/agents/{uid}/labels")).json(&labels).send().await.ok(200);
+}
+
+#[tokio::test]
+async fn an_agent_that_was_failing_gets_a_part_last_and_does_not_end_it() {
+    let ((app, agents), mut planner) = (zoned_app().await, OverlayPlanner::default());
+    let (failing, working) = (&agents[..1], &agents[1..2]);
+    set_labels(&app, failing[0], json!({"zone": "bad"})).await;
+    app.answer_offers(failing, ConfigStatus::Failed, "bad zone");
+    let parts = put_parts(&app, verbose(&app, "zone")).await.ok(200)["parts"].clone();
+    assert_eq!(step(&app, &mut planner, &agents).await, working);
+    app.answer_offers(working, ConfigStatus::Applied, "");
+    assert_eq!(step(&app, &mut planner, &agents).await, failing);
+    app.answer_offers(failing, ConfigStatus::Failed, "bad zone");
+    for _ in 0..2 {
+        app.plan_overlays(&mut planner);
+    }
+    assert_eq!(app.get("/groups/prod").await.ok(200)["parts"], parts);
+    assert_eq!(desired(&app, failing[0]).await["sources"], json!(["edge@2"]));
+}
+
+#[tokio::test]
+async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
+    let ((app, agents), mut planner) = (zoned_app().await, OverlayPlanner::default());
+    let late = app.add_agent(4, &[("env", "prod")]);
+    set_labels(&app, late, json!({"zone": "c"})).await;
+    app.answer_offers(&[late], ConfigStatus::Applied, "");
+    // Of the two agents with the part in their overlay, only one is ever sent it.
+    put_parts(&app, verbose(&app, "zone!=a,zone!=b")).await.ok(200);
+    for _ in 0..2 {
+        app.plan_overlays(&mut planner);
+    }
+    assert!(!app.memory.view().fleet.agent(agents[2]).unwrap().temporary_parts().is_empty());
+    app.answer_offers(&[late], ConfigStatus::Applied, "");
+    set_labels(&app, late, json!({})).await;
+    let concern = async || {
+        let attention = app.get("/summary").await.ok(200)["attention"].clone();
+        attention.as_array().unwrap().iter().find(|it| it["code"] == "ended_part").cloned()
+    };
+    assert_eq!(concern().await, None);
+
+    app.advance_wall_time(LIFETIME_MS);
+    for _ in 0..3 {
+        app.plan_overlays(&mut planner);
+    }
+    assert_eq!(app.filter_agents(concern().await.unwrap()["filter"].as_str().unwrap()).await, [4]);
+    let hint = config(&app, late).await["hint"].to_string();
+    assert!(hint.contains("a temporary part has ended") && hint.contains("change its labels"), "{hint}");
+    set_labels(&app, late, json!({"zone": "c"})).await;
+    assert_eq!(concern().await, None);
+    assert_eq!(desired(&app, late).await["sources"], json!(["edge@2"]));
+}
