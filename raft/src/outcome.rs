@@ -439,6 +439,24 @@ pub enum Rejection {
     /// The release to which a group would return has a value that was revoked or lost.
     #[error("the earlier release of group {0} has a revoked secret: name its version to get it with the current value")]
     SecretRevoked(Arc<str>),
+    /// The team does not exist, or is not that of the proposer.
+    #[error("there is no team {0}")]
+    UnknownTeam(Arc<str>),
+    /// The team cannot be deleted. Holds its name, and the first kind of object that it has, as a plural noun.
+    #[error("team {0} still has {1}")]
+    TeamInUse(Arc<str>, Arc<str>),
+    /// The name of a group or of a configuration is in use outside the team.
+    #[error("the name {0} is in use outside the team")]
+    NameTaken(Arc<str>),
+    /// The proposer has a team, and the proposal concerns more than that team.
+    #[error("a caller with a team cannot change anything outside that team")]
+    OutsideTeam,
+    /// The object exists, and has another team than the proposal names.
+    #[error("the team of {0} cannot be changed: create it again under another name")]
+    TeamIsFixed(Arc<str>),
+    /// A group would have both `team` and `teams`.
+    #[error("group {0} has a team, so it cannot admit the agents of other teams")]
+    GroupHasTeam(Arc<str>),
 }
 
 /// Why a change to the link to another cluster was rejected.

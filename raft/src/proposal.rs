@@ -47,6 +47,8 @@ pub struct Entry {
 pub struct Origin {
     /// The name of the token, or `node:<id>` for proposals of the system.
     pub actor: Arc<str>,
+    /// The team of the actor. The proposal is rejected unless it stays inside that team.
+    pub team: Option<Arc<str>>,
     /// The id of the request that caused it.
     pub request_id: Arc<str>,
     /// Makes retries safe. Set if an operator's request has an idempotency key, supplied or generated.
@@ -219,6 +221,8 @@ proposals! {
     MoveOverlays(MoveOverlays) in groups::move_overlays,
     PutKeyring(PutKeyring) in secrets::put_keyring,
     NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
+    PutTeam(PutTeam) in teams::put_team,
+    DeleteTeam(DeleteTeam) in teams::delete_team,
 }
 
 impl Proposal {

@@ -15,6 +15,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
+use ampora_live::flow::Board;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
@@ -60,7 +61,8 @@ struct MemoryState {
     json: BTreeMap<BodyHash, Value>,
     presence: BTreeMap<InstanceUid, Presence>,
     last_batch: u64,
-    random_calls: u8,
+    random_calls: u16,
+    board: Arc<Board>,
     journals: Vec<Arc<ampora_live::Journal>>,
     injected_error: Option<ProposeError>,
     health: Option<NodeHealth>,
@@ -197,6 +199,10 @@ impl Backend for MemoryBackend {
         self.state.lock().presence.get(&uid).copied()
     }
 
+    fn flow(&self) -> Arc<Board> {
+        Arc::clone(&self.state.lock().board)
+    }
+
     fn now(&self) -> Now {
         self.state.lock().now
     }
@@ -204,7 +210,10 @@ impl Backend for MemoryBackend {
     fn random(&self) -> [u8; 16] {
         let mut state = self.state.lock();
         state.random_calls = state.random_calls.wrapping_add(1);
-        [state.random_calls; 16]
+        let [high, low] = state.random_calls.to_be_bytes();
+        let mut bytes = [low; 16];
+        bytes[0] ^= high;
+        bytes
     }
 
     fn health(&self) -> NodeHealth {
@@ -290,6 +299,7 @@ impl TestApp {
                 expires_at,
                 expires_at_wall: None,
                 created_by: None,
+                team: None,
             },
         }));
     }
@@ -297,7 +307,8 @@ impl TestApp {
     /// Applies a proposal on behalf of the node.
     #[track_caller]
     pub(crate) fn apply(&self, proposal: Proposal) -> Outcome {
-        let origin = Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None };
+        let origin =
+            Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None, team: None };
         let outcome = self.memory.state.lock().apply(origin, proposal).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
         outcome
@@ -400,6 +411,10 @@ impl TestApp {
     /// Makes subsequent proposals and consistent reads fail with `error`, or succeed again if it is `None`.
     pub(crate) fn set_error(&self, error: Option<ProposeError>) {
         self.memory.state.lock().injected_error = error;
+    }
+
+    pub(crate) fn set_flow(&self, board: Board) {
+        self.memory.state.lock().board = Arc::new(board);
     }
 
     pub(crate) fn set_health(&self, health: NodeHealth) {

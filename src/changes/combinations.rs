@@ -60,7 +60,8 @@ pub(crate) async fn check(
         if let Edit::PutSecret(put) = edit
             && put.hosts.is_some()
         {
-            restricted.extend(after.groups_using(&put.name).map(|group| &group.name));
+            restricted
+                .extend(after.groups_using(put.team.as_ref().or(after.scope()), &put.name).map(|group| &group.name));
         }
     }
     let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();

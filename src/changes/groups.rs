@@ -48,6 +48,8 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
     let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
     Ok(PutGroup {
         name,
+        team: request.team,
+        teams: request.teams.map(|teams| Vec::from_iter(BTreeSet::from_iter(teams))),
         revision,
         selector,
         priority,

@@ -90,6 +90,9 @@ pub struct GroupCounts {
 impl GroupCounts {
     /// Counts an agent that matches the selector of `group`.
     pub(crate) fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
+        if !group.admits(record.team()) {
+            return;
+        }
         let desired = fleet.desired(record);
         let actual_group = desired.group.as_ref();
         if actual_group.is_some_and(|actual| actual.name == group.name) {

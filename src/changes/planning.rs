@@ -136,10 +136,10 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     }
 }
 
-/// Returns `true` if a group was created or deleted, or has another selector or priority.
+/// Returns `true` if a group was created or deleted, or selects other agents.
 fn may_move_agents(before: &Fleet, after: &Fleet) -> bool {
     after.changed_groups(before).iter().any(|name| {
-        let [old, new] = [before, after].map(|fleet| fleet.group(name).map(|group| (&group.selector, group.priority)));
+        let [old, new] = [before, after].map(|fleet| fleet.group(name).map(|group| group.membership()));
         old != new
     })
 }

@@ -81,7 +81,7 @@ impl FleetComparison {
         while let Some(agents) = scan.next().await {
             for record in agents {
                 let (is_member, is_affected) = self.classify(record);
-                if !is_member && group.is_some_and(|group| group.selector.matches(record)) {
+                if !is_member && group.is_some_and(|group| group.selects(record)) {
                     overlap.add(&self.name, &self.after.desired(record));
                 }
                 matched += usize::from(is_member);

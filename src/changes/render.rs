@@ -53,6 +53,8 @@ struct RenderedVersion {
 #[derive(Clone, Copy)]
 struct Values<'a> {
     group: &'a Arc<str>,
+    /// The team of the group, in which references to secrets resolve.
+    team: Option<&'a Arc<str>>,
     requested: &'a Variables,
     /// The values that no viewer has chosen.
     stored: &'a Variables,
@@ -132,7 +134,8 @@ impl<'a> Renderer<'a> {
             let with_other_names = put.variables.take().filter(|values| !values.keys().eq(stored.keys()));
             put.variables = with_other_names.as_ref().map(hidden::variables);
         }
-        let values = Values { group: &put.name, requested: put.variables.as_ref().unwrap_or(stored), stored };
+        let team = group.map_or(put.team.as_ref().or(fleet.scope()), |group| group.team.as_ref());
+        let values = Values { group: &put.name, team, requested: put.variables.as_ref().unwrap_or(stored), stored };
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
@@ -155,7 +158,7 @@ impl<'a> Renderer<'a> {
         let known = known.filter(|it| fleet.release(it.id).is_some());
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
-        self.render(to, &parts, Values { group: name, requested: stored, stored }).await
+        self.render(to, &parts, Values { group: name, team: group.team.as_ref(), requested: stored, stored }).await
     }
 
     /// Renders a version with its parts, and pins their numbers.
@@ -184,7 +187,8 @@ impl<'a> Renderer<'a> {
         let changed = changed.map(|it| (group_version(&it.found).to_string(), it.files)).collect();
         *version = Some(found.version);
         *rendered = Some(Box::new(Rendered { base: source.clone(), parts: parts.clone(), variables }));
-        Ok(Some(RenderedRelease { version: found.made_of(source, parts, self.fleet.meta().hash_key), bytes, changed }))
+        let version = found.in_team(values.team.cloned()).made_of(source, parts, self.fleet.meta().hash_key);
+        Ok(Some(RenderedRelease { version, bytes, changed }))
     }
 
     /// Renders temporary parts. One that the group has already keeps its values, so that its agents do not restart.
@@ -253,7 +257,8 @@ impl<'a> Renderer<'a> {
         } else {
             (visible, hidden::hash(self.fleet, &files))
         };
-        let source = composition::source(found.template, hash, &filled, secrets::resolve(self.fleet, &found, &filled)?);
+        let used = secrets::resolve(self.fleet, values.team, &found, &filled)?;
+        let source = composition::source(found.template, hash, &filled, used);
         Ok(RenderedVersion { found, source, variables: filled.used_variables().clone(), files })
     }
 

@@ -128,6 +128,14 @@ impl Sums {
         }
     }
 
+    /// Returns the sums of the groups that `is_kept` accepts.
+    #[must_use]
+    pub fn of_groups(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let mut sums = Self::default();
+        self.groups.iter().filter(|(name, _)| is_kept(name)).for_each(|(name, group)| sums.merge_group(name, group));
+        sums
+    }
+
     fn merge_group(&mut self, name: &Arc<str>, other: &GroupSums) {
         let group = self.groups.entry(Arc::clone(name)).or_default();
         group.reporting = group.reporting.saturating_add(other.reporting);

@@ -64,6 +64,9 @@ pub struct UploadQuery {
     /// A description of the change, of at most 512 bytes.
     #[param(max_length = 512)]
     pub comment: Option<String>,
+    /// The team of a new configuration. Defaults to the caller's, and cannot be changed.
+    #[param(value_type = Option<String>)]
+    pub team: Option<Arc<str>>,
 }
 
 /// The versions to compare.
@@ -92,6 +95,9 @@ pub struct NewVersion {
     /// Allows files without content.
     #[serde(default)]
     pub allow_empty: bool,
+    /// The team of a new configuration. Defaults to the caller's, and cannot be changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
 }
 
 /// A file to upload. Exactly one of `body` and `body_base64` must be set.
@@ -139,6 +145,10 @@ pub struct ConfigurationSummary {
     /// The groups that the configuration is assigned to, sorted by name.
     pub used_by: Vec<ConfigurationUser>,
     pub versions_count: usize,
+    /// The team that owns it. Omitted if there is none, so that all teams can read and use it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }
 
 /// A group that uses a configuration.
@@ -194,6 +204,10 @@ pub struct Configuration {
     pub updated_by: Option<Arc<str>>,
     pub versions: Vec<Version>,
     pub versions_count: usize,
+    /// The team that owns it. Omitted if there is none, so that all teams can read and use it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }
 
 /// A version without its file contents.

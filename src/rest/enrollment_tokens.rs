@@ -40,6 +40,9 @@ pub struct NewEnrollmentToken {
     pub ttl_seconds: Option<u64>,
     /// Server labels for the agents that enroll with this token.
     pub labels: Option<BTreeMap<String, String>>,
+    /// The team of the agents that enroll with this token. Defaults to the caller's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
 }
 
 /// A page of enrollment tokens, sorted by ID.
@@ -68,4 +71,8 @@ pub struct EnrollmentToken {
     /// The number of agents enrolled with this token.
     pub used: u32,
     pub uses: Option<u32>,
+    /// The team that owns it. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }

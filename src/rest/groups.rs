@@ -146,6 +146,13 @@ pub struct PutGroup {
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// The team of a new group. Defaults to the caller's, and cannot be changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
+    /// For a group without a team: replaces the teams whose agents can be members. `*` stands for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_items = 64)]
+    pub teams: Option<Vec<Arc<str>>>,
 }
 
 /// A version to assign.
@@ -283,6 +290,13 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
+    /// The team that owns it. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
+    /// The teams whose agents can be members of this group without a team. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<Arc<str>>,
 }
 
 /// The combinations of a configuration and its parts that the members of a group run, or are about to run.

@@ -49,6 +49,7 @@ pub mod session;
 pub mod settings;
 pub mod snapshots;
 pub mod summary;
+pub mod teams;
 pub mod tokens;
 
 pub use closed_enum::OrOther;

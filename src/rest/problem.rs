@@ -89,7 +89,7 @@ codes! {
     /// An empty configuration leaves collectors without pipelines, so it must be allowed
     /// with `allow_empty`.
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
-    /// The token's role does not allow this.
+    /// The caller's role or team does not allow this.
     Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";
     /// The rollout was paused because too many agents failed, became unhealthy or disconnected. Resume it or roll it
     /// back.
@@ -132,6 +132,8 @@ codes! {
     LimitReached = "limit_reached", CONFLICT, false, "a limit of the fleet is reached";
     /// The path does not support this method.
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
+    /// Another team uses this name for a group or a configuration, or an object without a team has it.
+    NameTaken = "name_taken", CONFLICT, false, "the name is in use outside the team";
     /// The version has already been rolled out to the group.
     NoChange = "no_change", CONFLICT, false, "no agent would change";
     /// No node with this id belongs to the cluster.
@@ -212,6 +214,10 @@ codes! {
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
     /// The selector of a stage matches no member of the group that accepts remote configuration.
     StageEmpty = "stage_empty", UNPROCESSABLE_ENTITY, false, "a stage matches no agent";
+    /// The team still has agents, groups, configurations, secrets or tokens, or a group lists it.
+    TeamInUse = "team_in_use", CONFLICT, false, "the team is in use";
+    /// No team has this name, or the caller belongs to another one.
+    TeamNotFound = "team_not_found", NOT_FOUND, false, "no such team";
     /// No token has this ID.
     TokenNotFound = "token_not_found", NOT_FOUND, false, "no such token";
     /// More agents would change than the caller allows.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::changes::{ChangeQuery, Effect};
 use crate::paging::PageQuery;
@@ -13,17 +13,26 @@ endpoints! {
     /// List secrets by name
     LIST_SECRETS = GET "/api/v1/secrets" query(PageQuery) -> SecretList;
     /// Get a secret, without its value
-    SHOW_SECRET = GET "/api/v1/secrets/{name}" -> Secret;
+    SHOW_SECRET = GET "/api/v1/secrets/{name}" query(SecretQuery) -> Secret;
     /// Create a secret, or change its value or hosts
     PUT_SECRET = PUT "/api/v1/secrets/{name}" query(ChangeQuery) body(PutSecret) -> Secret;
     /// Delete a secret
-    DELETE_SECRET = DELETE "/api/v1/secrets/{name}";
+    DELETE_SECRET = DELETE "/api/v1/secrets/{name}" query(SecretQuery);
     /// Get the state of the secrets key
     SHOW_SECRETS_KEY = GET "/api/v1/secrets-key" -> SecretsKey;
     /// Export the secrets key
     EXPORT_SECRETS_KEY = POST "/api/v1/secrets-key/export" -> ExportedKey;
     /// Switch to a new secrets key
     ROTATE_SECRETS_KEY = POST "/api/v1/secrets-key/rotate" body(RotateKey) -> SecretsKey;
+}
+
+/// The query that tells secrets of the same name apart.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct SecretQuery {
+    /// The team of the secret. Defaults to the caller's.
+    #[param(value_type = Option<String>)]
+    pub team: Option<Arc<str>>,
 }
 
 /// A request to create or change a secret. Omitted fields are unchanged.
@@ -41,6 +50,9 @@ pub struct PutSecret {
     /// Never offers an earlier value again, not even in a rollback.
     #[serde(default)]
     pub revoke_old: bool,
+    /// The team of the secret. Defaults to the caller's. Each team has its own names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
 }
 
 impl fmt::Debug for PutSecret {
@@ -79,6 +91,10 @@ pub struct Secret {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub effect: Option<Effect>,
+    /// The team that owns it. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }
 
 /// A group that runs a secret, or is rolling it out.

@@ -47,6 +47,10 @@ pub struct Session {
     pub read_only: bool,
     pub role: Role,
     pub via: Authentication,
+    /// The team to which the caller is confined. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }
 
 /// A link that signs one browser in.

@@ -36,6 +36,9 @@ pub struct NewToken {
     /// The lifetime in seconds. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
     pub ttl_seconds: Option<u64>,
+    /// The team to which the token is confined. Defaults to the caller's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
 }
 
 /// A page of tokens, by id.
@@ -63,4 +66,8 @@ pub struct Token {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,
+    /// The team to which the token is confined. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub team: Option<Arc<str>>,
 }

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     fn apply(fleet: &mut Fleet, proposal: impl Into<Proposal>) {
-        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None };
+        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
         let entry = Entry { fleet_time: FleetTime::ZERO, wall_time: WallTime::ZERO, origin, proposal: proposal.into() };
         fleet.apply(1, &entry).outcome.check().unwrap();
     }
@@ -242,7 +242,7 @@ mod tests {
     fn put(fleet: &mut Fleet, vault: &Vault, name: &str, text: &str) -> ValueId {
         let value = vault.contents(fleet).seal(fleet.keyring(), name, text).unwrap();
         apply(fleet, Edit::PutSecret(PutSecret { name: name.into(), value: Some(value), ..PutSecret::default() }));
-        fleet.secret(name).unwrap().value
+        fleet.secret(None, name).unwrap().value
     }
 
     fn rotate(fleet: &mut Fleet, vault: &Vault) -> Key {
@@ -283,8 +283,8 @@ mod tests {
         rotate(&mut fleet, &vault);
         put(&mut fleet, &vault, "token", "first value");
         rotate(&mut fleet, &restored);
-        assert!(fleet.is_lost(fleet.secret("token").unwrap()) && !restored.contents(&fleet).is_complete());
+        assert!(fleet.is_lost(fleet.secret(None, "token").unwrap()) && !restored.contents(&fleet).is_complete());
         put(&mut fleet, &restored, "token", "first value");
-        assert!(!fleet.is_lost(fleet.secret("token").unwrap()) && restored.contents(&fleet).is_complete());
+        assert!(!fleet.is_lost(fleet.secret(None, "token").unwrap()) && restored.contents(&fleet).is_complete());
     }
 }

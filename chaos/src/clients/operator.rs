@@ -94,6 +94,7 @@ impl Operator {
             actor: self.name.as_str().into(),
             request_id: key.as_str().into(),
             idempotency: Some(Idempotency { key: key.as_str().into(), digest }),
+            team: None,
         }
     }
 
@@ -190,6 +191,7 @@ impl Operator {
             synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
+            team: None,
         });
         let Some(Outcome::Version { version, .. }) = self.request(version).await else {
             return None;

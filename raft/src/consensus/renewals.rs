@@ -170,8 +170,12 @@ impl Consensus {
 
     /// Makes a proposal with this node as its actor. This node must be the leader.
     pub(super) async fn propose_as_leader<C: Command>(&self, command: C) -> Result<Verdict<C>, ProposeError> {
-        let origin =
-            Origin { actor: format!("node:{}", self.renewals.node.0).into(), request_id: "".into(), idempotency: None };
+        let origin = Origin {
+            actor: format!("node:{}", self.renewals.node.0).into(),
+            request_id: "".into(),
+            idempotency: None,
+            team: None,
+        };
         let committed = self.propose_locally(origin, command.into()).await?;
         Ok(committed.outcome.into_result())
     }

@@ -16,11 +16,23 @@ impl Fleet {
     /// The result depends only on the fleet and the entry. The function never fails: a rejection is an outcome, and a
     /// rejected entry only advances fleet time.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        let Some(team) = self.scope().cloned() else {
+            return self.apply_to_whole(index, entry, entry.origin.team.as_ref());
+        };
+        // This is a team's dry run. Its outcome must be the one that the log would have.
+        self.set_scope(None);
+        let applied = self.apply_to_whole(index, entry, Some(&team));
+        self.set_scope(Some(team));
+        applied
+    }
+
+    fn apply_to_whole(&mut self, index: u64, entry: &Entry, team: Option<&Arc<str>>) -> Applied {
         let meta_before = self.meta.clone();
         if entry.fleet_time > self.meta.fleet_time {
             self.meta_mut().fleet_time = entry.fleet_time;
         }
         let mut cx = Context::new(index, self.meta.fleet_time, self.deadline_time(self.meta.fleet_time), entry);
+        cx.team = team;
         let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),
@@ -37,14 +49,21 @@ impl Fleet {
     fn perform_once<'a>(&mut self, cx: &mut Context<'a>, entry: &'a Entry) -> Result<Outcome, Rejection> {
         check_origin(&entry.origin)?;
         let Some(idempotency) = &entry.origin.idempotency else {
-            return entry.proposal.apply(self, cx);
+            return self.perform(cx, entry);
         };
         if let Some(row) = self.idempotency_keys.get(&idempotency.key) {
             return if row.digest == idempotency.digest { Ok(row.outcome.clone()) } else { Err(Rejection::KeyReused) };
         }
-        let outcome = entry.proposal.apply(self, cx)?;
+        let outcome = self.perform(cx, entry)?;
         self.store_outcome(cx, idempotency, &outcome);
         Ok(outcome)
+    }
+
+    fn perform<'a>(&mut self, cx: &mut Context<'a>, entry: &'a Entry) -> Result<Outcome, Rejection> {
+        if let Some(team) = cx.team {
+            self.permit(team, &entry.proposal)?;
+        }
+        entry.proposal.apply(self, cx)
     }
 
     /// Stores the outcome for an idempotency key. If there are too many keys, the oldest is removed.

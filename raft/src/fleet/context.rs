@@ -31,6 +31,8 @@ pub struct Context<'a> {
     pub(super) wall_time: WallTime,
     /// The actor that made the proposal.
     pub(super) actor: &'a Arc<str>,
+    /// The team of that actor.
+    pub(super) team: Option<&'a Arc<str>>,
     /// The id of the request.
     pub(super) request_id: &'a Arc<str>,
     /// The client's address, if an operator made the proposal.
@@ -56,6 +58,7 @@ impl<'a> Context<'a> {
             deadline_time,
             wall_time: entry.wall_time,
             actor: &entry.origin.actor,
+            team: None,
             request_id: &entry.origin.request_id,
             client_address: None,
             audit_actor: None,
@@ -98,12 +101,25 @@ impl<'a> Context<'a> {
     ///
     /// If an operator made the proposal, the last call becomes an audit record. See [`super::audit`].
     pub(super) fn audit(&mut self, action: &'static str, target: &(impl Display + ?Sized), before: Json, after: Json) {
+        self.audit_in(None, action, target, before, after);
+    }
+
+    /// Like [`Self::audit`], for a target that may belong to a team. That team sees the record, whoever made the change.
+    pub(super) fn audit_in(
+        &mut self,
+        team: Option<&Arc<str>>,
+        action: &'static str,
+        target: &(impl Display + ?Sized),
+        before: Json,
+        after: Json,
+    ) {
         if self.client_address.is_none() {
             return;
         }
         let target = target.to_string();
         let end = target.floor_char_boundary(TEXT_BYTES_MAX);
-        self.change = Some(AuditedChange { action, target: target[..end].into(), before, after });
+        let team = team.or(self.team).cloned();
+        self.change = Some(AuditedChange { team, action, target: target[..end].into(), before, after });
     }
 
     /// Returns the client's address and the change, if an operator made the proposal and changed something.

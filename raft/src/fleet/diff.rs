@@ -72,12 +72,15 @@ impl Fleet {
     /// The agents whose record or recorded period of silence changed since `old`.
     pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
         let silences = self.silences.changed_since(&old.silences);
-        union(self.agents.changed_since(&old.agents), silences)
+        let mut uids = union(self.agents.changed_since(&old.agents), silences);
+        uids.retain(|uid| self.scope().is_none() || old.agent_record(*uid).or(self.agent_record(*uid)).is_some());
+        uids
     }
 
     /// The groups whose record, quarantines or rollout changed since `old`, ignoring the counts of rollouts.
     pub fn changed_groups(&self, old: &Self) -> Vec<Arc<str>> {
         let mut names = self.quarantines.changed_since(&old.quarantines);
+        names.retain(|name| self.scope().is_none() || old.group(name).or(self.group(name)).is_some());
         for rollout in self.changed_rollouts(old).into_iter().filter_map(|id| self.rollout(id)) {
             if old.rollout(rollout.id).is_none_or(|before| before.revision != rollout.revision) {
                 names.push(Arc::clone(&rollout.group));
@@ -103,7 +106,9 @@ impl Fleet {
 
     /// The deliveries that changed since `old`.
     pub fn changed_deliveries(&self, old: &Self) -> Vec<(DispatchId, InstanceUid)> {
-        self.deliveries.changed_since(&old.deliveries)
+        let mut keys = self.deliveries.changed_since(&old.deliveries);
+        keys.retain(|(id, _)| self.scope().is_none() || self.dispatch(*id).is_some());
+        keys
     }
 }
 

@@ -102,6 +102,12 @@ pub const SELECTOR_BYTES_MAX: usize = 15 * 1024;
 /// To find an agent's group, the fleet must evaluate every selector that has no equality comparison.
 pub const GROUPS_MAX: usize = 1_000;
 
+/// The maximum number of teams.
+pub const TEAMS_MAX: usize = 1_000;
+
+/// The maximum number of teams that a group without a team lists.
+pub const GROUP_TEAMS_MAX: usize = 64;
+
 /// The maximum number of variables in one group.
 pub const VARIABLES_MAX: usize = 64;
 

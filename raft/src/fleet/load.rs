@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_record_under_another_key_is_rejected() {
         let key = RowKey::Configuration("a".into());
-        let record = Configuration { name: "b".into(), versions: Vec::new(), newest: 0 };
+        let record = Configuration { name: "b".into(), versions: Vec::new(), newest: 0, team: None };
         let rows = [(RowKey::Meta, Row::Meta(Arc::default())), (key.clone(), Row::Configuration(Arc::new(record)))];
         let error = Fleet::load(rows.into_iter()).unwrap_err();
         assert!(matches!(&error, LoadError::KeyMismatch(found) if *found == key), "{error}");

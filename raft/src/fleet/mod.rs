@@ -38,6 +38,7 @@ pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
 pub(crate) mod tables;
+pub(crate) mod teams;
 pub(crate) mod tokens;
 mod write;
 

@@ -40,7 +40,7 @@ impl Fleet {
         self.agent_records(after).filter(|agent| agent.is_described())
     }
 
-    /// The number of agents with a description.
+    /// The number of agents with a description, in all teams.
     pub fn agents_len(&self) -> usize {
         self.agent_records_len() - self.derived.undescribed.len()
     }
@@ -120,7 +120,8 @@ impl Fleet {
     /// Iterates over the deliveries of a dispatch, sorted by uid and starting after the uid `after`.
     pub fn deliveries(&self, id: DispatchId, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<Delivery>> {
         let from = after.map_or(Included((id, MIN_UID)), |uid| Excluded((id, uid)));
-        self.deliveries.range(from, Included((id, MAX_UID)))
+        let is_shown = self.scope().is_none() || self.dispatch(id).is_some();
+        self.deliveries.range(from, Included((id, MAX_UID))).take_while(move |_| is_shown)
     }
 
     /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.

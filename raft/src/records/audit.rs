@@ -48,6 +48,8 @@ pub struct AuditRecord {
     pub previous: [u8; 32],
     /// The [`AuditRecord::digest`] of all fields above.
     pub hash: [u8; 32],
+    /// The team whose members may read the record. It is no part of the chain, and is not exported.
+    pub team: Option<Arc<str>>,
 }
 
 impl AuditRecord {

@@ -13,6 +13,8 @@ use crate::ids::{ConfigHash, ReleaseId};
 pub struct Configuration {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
+    /// The team whose groups alone can use it; `None` if all groups can. It never changes.
+    pub team: Option<Arc<str>>,
     /// The versions in ascending order. Numbers are never reused.
     pub versions: Vec<Arc<Version>>,
     /// The number of the newest version, even if that version was removed.
@@ -20,12 +22,13 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Returns one of the versions as a release without variables and telemetry.
+    /// Returns one of the versions as a release without a team, variables and telemetry.
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
         let (id, configuration) = (ReleaseId::of(hash, hash, false), Arc::clone(&self.name));
         ReleaseRef {
             id,
+            team: None,
             configuration,
             version: number,
             template: hash,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_time::FleetTime;
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Gate, Overlay, TelemetryOffer, Unrenderable};
@@ -30,6 +30,8 @@ pub struct Course {
     pub overlay: Option<Arc<Overlay>>,
     /// The latest offers that could not be rendered, at most [`crate::fleet::limits::UNRENDERABLE_MAX`].
     pub unrenderable: Box<[Unrenderable]>,
+    /// Wall time at which the agent got or lost a team. Its team does not see the history before that.
+    pub team_since: WallTime,
 }
 
 /// An attempt to move an agent to a release.

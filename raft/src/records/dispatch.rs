@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Bulk, Selection};
+use super::{AgentRecord, Bulk, Selection};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use crate::selector::Selector;
 
@@ -14,6 +14,8 @@ use crate::selector::Selector;
 pub struct Dispatch {
     /// The id.
     pub id: DispatchId,
+    /// The team of its creator. It then reaches only agents of that team.
+    pub team: Option<Arc<str>>,
     /// The action to perform.
     pub action: Action,
     /// The agents to address.
@@ -32,6 +34,13 @@ pub struct Dispatch {
     pub state: DispatchState,
     /// The number of deliveries in each state.
     pub counts: Counts,
+}
+
+impl Dispatch {
+    /// Returns `true` if the dispatch may have a delivery for the agent.
+    pub fn may_reach(&self, agent: &AgentRecord) -> bool {
+        self.team.is_none() || self.team.as_ref() == agent.team()
+    }
 }
 
 /// The action that an agent is to perform.

@@ -17,6 +17,10 @@ use crate::selector::Selector;
 pub struct Group {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
+    /// The team that owns the group, and whose agents alone can be members. It never changes.
+    pub team: Option<Arc<str>>,
+    /// For a group without a team: the teams whose agents can be members too, sorted; see [`super::ALL_TEAMS`].
+    pub teams: Vec<Arc<str>>,
     /// Selects the members.
     pub selector: Selector,
     /// The priority; higher values take precedence. The default is 0.

@@ -36,6 +36,7 @@ mod rollout_plan;
 mod secret;
 mod silence;
 mod synopsis;
+mod team;
 mod telemetry;
 mod token;
 
@@ -78,5 +79,7 @@ pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, St
 pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
+pub(crate) use team::team_in;
+pub use team::{ALL_TEAMS, TEAM_LABEL, Team};
 pub use telemetry::{LogStream, TelemetryOffer};
 pub use token::{Role, Token};

@@ -9,7 +9,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
+use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
 use crate::ids::{ConfigHash, ReleaseId};
 
 /// Part of a supervisor's error when its collector has exited.
@@ -36,6 +36,8 @@ pub struct Release {
 pub struct ReleaseRef {
     /// The identity. Versions with equal files have the same one, whatever their names and numbers.
     pub id: ReleaseId,
+    /// The team of the groups that have the release. It is part of the identity, so teams share no release.
+    pub team: Option<Arc<str>>,
     /// The configuration.
     pub configuration: Arc<str>,
     /// The number of the version.
@@ -43,7 +45,7 @@ pub struct ReleaseRef {
     /// The hash of the stored files.
     pub template: ConfigHash,
     /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the release under
-    /// [`super::AgentRecord::hash_of`].
+    /// [`AgentRecord::hash_of`].
     pub hash: ConfigHash,
     /// Whether agents are asked for their own metrics.
     pub telemetry: bool,
@@ -60,8 +62,8 @@ impl Hash for ReleaseRef {
 }
 
 impl ReleaseId {
-    /// Returns the identity of the release whose stored files `template` are rendered to the files `hash`. Both hashes
-    /// are keyed, so the identity does not allow guessing a value.
+    /// Returns the identity of the release without a team whose stored files `template` are rendered to the files `hash`.
+    /// Both hashes are keyed, so the identity does not allow guessing a value.
     pub fn of(template: ConfigHash, hash: ConfigHash, telemetry: bool) -> Self {
         let digest =
             Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(telemetry)]).finalize();
@@ -82,7 +84,7 @@ impl ReleaseRef {
             let recipe = Recipe { key: key.for_offers(), base, parts };
             (recipe.hash(), Some(Arc::new(recipe)))
         };
-        Self { id: ReleaseId::of(self.template, hash, self.telemetry), hash, recipe, ..self }
+        Self { hash, recipe, ..self }.identified()
     }
 
     /// Returns the files of the configuration.
@@ -115,12 +117,35 @@ impl ReleaseRef {
     /// Returns the release that has the same files, with or without telemetry.
     #[must_use]
     pub fn with_telemetry(self, telemetry: bool) -> Self {
-        Self { id: ReleaseId::of(self.template, self.hash, telemetry), telemetry, ..self }
+        Self { telemetry, ..self }.identified()
+    }
+
+    /// Returns the release that has the same files, for the groups of a team.
+    #[must_use]
+    pub fn in_team(self, team: Option<Arc<str>>) -> Self {
+        Self { team, ..self }.identified()
+    }
+
+    fn identified(self) -> Self {
+        Self { id: self.id_with(self.telemetry), ..self }
+    }
+
+    fn id_with(&self, telemetry: bool) -> ReleaseId {
+        let id = ReleaseId::of(self.template, self.hash, telemetry);
+        self.team.as_ref().map_or(id, |team| {
+            let digest = Sha256::new().chain_update(id.0).chain_update(team.as_bytes()).finalize();
+            ReleaseId(digest.first_chunk().copied().unwrap_or_default())
+        })
+    }
+
+    /// Returns `true` unless the release belongs to a team that is not the agent's.
+    pub(crate) fn may_reach(&self, agent: &AgentRecord) -> bool {
+        self.team.is_none() || self.team.as_ref() == agent.team()
     }
 
     /// Returns the release that differs from this one only in its telemetry.
     pub fn twin(&self) -> ReleaseId {
-        ReleaseId::of(self.template, self.hash, !self.telemetry)
+        self.id_with(!self.telemetry)
     }
 }
 

@@ -17,6 +17,8 @@ pub type UsedSecrets = BTreeMap<Arc<str>, Option<ValueId>>;
 pub struct Secret {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
+    /// The team whose groups get it; `None` for the groups without a team. Each team has its own names.
+    pub team: Option<Arc<str>>,
     /// The value that new releases get.
     pub value: ValueId,
     /// Wall time of the creation, for display.
@@ -27,6 +29,13 @@ pub struct Secret {
     pub changed_by: Arc<str>,
 }
 
+impl Secret {
+    /// Returns the key under which a team's secret is stored and sorted.
+    pub fn key(team: Option<&Arc<str>>, name: &str) -> Arc<str> {
+        team.map_or_else(|| name.into(), |team| format!("{name}+{team}").into())
+    }
+}
+
 /// One value of a secret. It is kept while a release uses it, even if the secret has been deleted, because agents may
 /// still report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +44,8 @@ pub struct SecretValue {
     pub id: ValueId,
     /// The name of the secret.
     pub secret: Arc<str>,
+    /// The team of the secret.
+    pub team: Option<Arc<str>>,
     /// The number of the value, from 1, for display.
     pub version: u32,
     /// The value, encrypted with a data key.
@@ -46,6 +57,13 @@ pub struct SecretValue {
     pub hosts: Vec<Arc<str>>,
     /// Whether the value must not be offered any more.
     pub is_revoked: bool,
+}
+
+impl SecretValue {
+    /// Returns `true` if this is a value of a team's secret `name`.
+    pub fn is_of(&self, team: Option<&Arc<str>>, name: &str) -> bool {
+        *self.secret == *name && self.team.as_ref() == team
+    }
 }
 
 /// A new value of a secret, as it enters the log.

@@ -43,6 +43,8 @@ pub struct Token {
     pub name: Arc<str>,
     /// The permissions.
     pub role: Role,
+    /// The team to which the permissions are confined; `None` for the whole cluster.
+    pub team: Option<Arc<str>>,
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
     /// Wall time of the creation, for display.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::ast::{Expr, Field, Key, Term, Test};
-use crate::records::AgentRecord;
+use crate::records::{AgentRecord, TEAM_LABEL};
 
 impl Expr {
     /// Returns `true` if the expression holds. `term_result` returns the result of a comparison, or `None` if it is
@@ -36,6 +36,7 @@ impl AgentRecord {
     /// The value of a label, in the same form as [`Key::value`]. A server label takes precedence over a reported one.
     pub fn label(&self, key: &str) -> Option<Option<&str>> {
         match server_label(key, self) {
+            None if key == TEAM_LABEL => Some(None),
             None => reported_label(key, self),
             found => Some(found),
         }
@@ -60,6 +61,7 @@ pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &[(Arc<str
     };
     evaluate(expr, &|term| match &term.key {
         Key::Server(key) => Some(holds(&term.test, value(key))),
+        Key::Label(key) if **key == *TEAM_LABEL => Some(holds(&term.test, value(key))),
         Key::Label(key) => value(key).map(|value| holds(&term.test, Some(value))),
         Key::Field(_) | Key::Reported(_) => None,
     })

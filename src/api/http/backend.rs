@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ampora_cluster::peer::Reading;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
-use ampora_live::flow::{Answer, Board, Question};
+use ampora_live::flow::{Answer, Archive, Board, Question};
 pub use ampora_raft::consensus::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
@@ -21,6 +21,7 @@ use ampora_storage::history::query::Query;
 use ampora_time::{BootTime, FleetTime, WallTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
 use serde_json::Value;
 
 /// The operations that the REST handlers need from a node.
@@ -54,6 +55,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the flow of data through the whole cluster, in constant time.
     fn flow(&self) -> Arc<Board> {
         Arc::default()
+    }
+
+    /// Returns past rates that include at least those of one group, or of the whole fleet.
+    fn flow_archive(&self, _group: Option<&str>) -> Arc<RwLock<Archive>> {
+        Arc::clone(&self.flow().archive)
     }
 
     /// Asks the owner of agents about their telemetry. Returns `None` if it does not answer within seconds.

@@ -223,6 +223,7 @@ impl WriteRequest {
             origin: Origin {
                 request_id: audit_request_id(&request_id, &caller),
                 actor: Arc::clone(&caller.actor),
+                team: caller.team.clone(),
                 idempotency: Some(key),
             },
             caller,
@@ -249,6 +250,7 @@ impl ReadRequest {
     pub(crate) async fn audit(&self, api: &Api, note: impl Command<Output = ()>) -> Result<(), Problem> {
         let origin = Origin {
             actor: self.caller.actor.clone(),
+            team: self.caller.team.clone(),
             request_id: audit_request_id(&self.request_id, &self.caller),
             idempotency: None,
         };

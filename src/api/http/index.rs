@@ -46,6 +46,14 @@ impl Api {
 
     /// Returns the agent index, updated with every log entry that this node had applied before the call.
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        let whole = self.whole().whole_index().await?;
+        Ok(match self.team() {
+            Some(team) => Arc::new(whole.narrowed(team)),
+            None => whole,
+        })
+    }
+
+    async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let min_applied_index = self.backend.view().applied_index;
         let mut index = Arc::clone(&self.shared_index.index).lock_owned().await;
         let context = self.state_context();

@@ -22,3 +22,5 @@ pub(crate) mod route;
 pub(crate) mod run_change;
 pub mod settings;
 pub(crate) mod state;
+mod team_backend;
+mod teams;

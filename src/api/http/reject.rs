@@ -62,6 +62,12 @@ impl From<Rejection> for Problem {
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
+            Rejection::UnknownTeam(_) => Code::TeamNotFound,
+            Rejection::TeamInUse(..) => Code::TeamInUse,
+            Rejection::NameTaken(_) => Code::NameTaken,
+            Rejection::OutsideTeam => Code::Forbidden,
+            Rejection::TeamIsFixed(_) => return Problem::at(Code::ValidationFailed, "/team", &rejection),
+            Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),
         };
         Problem::new(code, rejection)
     }

@@ -10,7 +10,9 @@ pub(crate) struct Resource {
     pub(crate) tag: &'static str,
     /// The description of the tag.
     pub(crate) text: &'static str,
-    /// The functions that declare the routes, one for each module that has handlers.
+    /// The functions that declare the routes whose handlers answer a caller with a team, one for each module.
+    pub(crate) team_routes: &'static [fn() -> Vec<Route>],
+    /// The functions that declare the routes which refuse such a caller.
     pub(crate) routes: &'static [fn() -> Vec<Route>],
     /// The parameters in the paths of the routes.
     pub(crate) parameters: &'static [PathParameter],
@@ -18,7 +20,9 @@ pub(crate) struct Resource {
 
 impl Resource {
     pub(crate) fn all_routes(&self) -> impl Iterator<Item = Route> + use<> {
-        self.routes.iter().flat_map(|routes| routes())
+        let for_teams = self.team_routes.iter().flat_map(|routes| routes());
+        let for_teams = for_teams.map(|route| Route { is_open_to_teams: true, ..route });
+        for_teams.chain(self.routes.iter().flat_map(|routes| routes()))
     }
 }
 

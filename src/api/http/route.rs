@@ -24,6 +24,8 @@ pub(crate) struct Route {
     pub(crate) access: Access,
     /// Whether a viewer may call the route with `dry_run=true`, whatever `access` says.
     pub(crate) has_open_dry_run: bool,
+    /// Whether a caller with a team may call the route. The route's resource decides that.
+    pub(crate) is_open_to_teams: bool,
     /// Whether a request must have the body that the endpoint describes.
     pub(crate) needs_body: bool,
     pub(crate) handler: MethodRouter<Api>,
@@ -97,6 +99,7 @@ impl Route {
             endpoint,
             access,
             has_open_dry_run: false,
+            is_open_to_teams: false,
             needs_body: true,
             handler: on(method, handler),
             across_regions: None,
@@ -120,6 +123,7 @@ impl Route {
             Code::LimitReached,
             Code::PayloadTooLarge,
             Code::RequestTimeout,
+            Code::TeamNotFound,
             Code::UnsupportedMediaType,
         ])
     }

@@ -97,7 +97,7 @@ pub(crate) async fn run_change<P: Plannable>(
     if is_current {
         api.backend.read_barrier().await?;
     }
-    let lock = api.state::<ChangeLock>();
+    let lock = api.whole().state::<ChangeLock>();
     let _turn = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();

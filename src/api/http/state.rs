@@ -9,11 +9,13 @@ use ampora_live::Journal;
 use http::Extensions;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use super::auth::sessions::LocalSessions;
 use super::backend::Backend;
 use super::index::SharedIndex;
 use super::settings::Settings;
+use super::teams::TeamScope;
 
 /// A token's share of the requests and of the event streams.
 const SHARE_PERCENT: usize = 90;
@@ -70,7 +72,11 @@ pub struct Api {
     /// Rate-limits log lines about rejected requests.
     pub(crate) refusal_log_limiter: Arc<LogLimiter>,
     /// See [`Self::state`].
-    pub(crate) resource_states: Arc<Mutex<Extensions>>,
+    pub(super) resource_states: Arc<Mutex<Extensions>>,
+    /// Cancelled to end all event streams.
+    pub(crate) streams_closed: CancellationToken,
+    /// Set if this handle is [narrowed](Self::narrowed) to a team.
+    pub(super) scope: Option<Arc<TeamScope>>,
 }
 
 impl Api {
@@ -90,11 +96,13 @@ impl Api {
             local_sessions: Arc::default(),
             refusal_log_limiter: Arc::default(),
             resource_states: Arc::default(),
+            streams_closed: CancellationToken::new(),
+            scope: None,
         }
     }
 
     /// Returns this node's only value of the type `T`, which the first call creates. A resource keeps what it holds in
-    /// memory in a type of its own.
+    /// memory in a type of its own. Each team has values of its own.
     pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         Arc::clone(self.resource_states.lock().get_or_insert_default::<Arc<T>>())
     }

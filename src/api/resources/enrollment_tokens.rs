@@ -10,7 +10,7 @@ use ampora_raft::fleet::limits::{
     TOKEN_USES_MAX,
 };
 use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken};
-use ampora_raft::records::{EnrollmentToken, Role};
+use ampora_raft::records::{EnrollmentToken, Role, TEAM_LABEL};
 use ampora_rest::enrollment_tokens::{
     self as rest, CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenList, EnrollmentTokenState,
     LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
@@ -41,7 +41,8 @@ pub(super) const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-tokens",
     text: "Credentials for agents.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 
@@ -95,6 +96,16 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
             format_args!("uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
         ));
     }
+    let mut labels = form.labels.unwrap_or_default();
+    if let Some(team) = &form.team
+        && labels.insert(TEAM_LABEL.to_owned(), team.to_string()).is_some_and(|other| *other != **team)
+    {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/team",
+            format_args!("the label {TEAM_LABEL} names another team"),
+        ));
+    }
     let (secret, id) = generate_secret(&api);
     let token = EnrollmentToken {
         id: id.clone(),
@@ -103,7 +114,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         uses: form.uses,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
-        labels: validate_labels(form.labels.unwrap_or_default())?,
+        labels: validate_labels(labels)?,
         created_at: now.wall_time,
         created_by: write.origin.actor.clone(),
     };
@@ -176,6 +187,7 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
         labels: token.labels.iter().cloned().collect(),
         name: token.name.clone(),
         state,
+        team: token.team().cloned(),
         token: None,
         used,
         uses: token.uses,

@@ -22,6 +22,7 @@ pub(crate) mod secret_guessing;
 pub(crate) mod secrets;
 pub(crate) mod session;
 pub(crate) mod summary;
+pub(crate) mod teams;
 pub(crate) mod tokens;
 
 use crate::http::resource::Resource;
@@ -38,6 +39,7 @@ pub(crate) const ALL: &[Resource] = &[
     regions::RESOURCE,
     activity::RESOURCE,
     audit::RESOURCE,
+    teams::RESOURCE,
     tokens::RESOURCE,
     enrollment_tokens::RESOURCE,
     onboarding::RESOURCE,

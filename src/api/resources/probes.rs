@@ -19,8 +19,13 @@ use crate::resources::backup_age::BackupAge;
 /// Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "health", text: "Health probes and metrics.", routes: &[routes], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "health",
+    text: "Health probes and metrics.",
+    team_routes: &[routes],
+    routes: &[],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![
@@ -37,9 +42,9 @@ fn routes() -> Vec<Route> {
             .returns(200, "Startup is complete")
             .returns(503, "The node is starting"),
         Route::new(METRICS, Access::Open, metrics)
-            .description("With `metrics.auth: token`, a token of any role is required.")
+            .description("With `metrics.auth: token`, a token of any role and without a team is required.")
             .response_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
-            .errors(&[Code::TooManyAttempts, Code::Unauthenticated]),
+            .errors(&[Code::Forbidden, Code::TooManyAttempts, Code::Unauthenticated]),
     ]
 }
 
@@ -97,8 +102,8 @@ fn anonymize(reason: &str) -> String {
 }
 
 async fn metrics(State(api): State<Api>, request: Request) -> Result<Response, Problem> {
-    if api.settings.metrics_need_token {
-        auth::identify(&api, &request)?;
+    if api.settings.metrics_need_token && auth::identify(&api, &request)?.team.is_some() {
+        return Err(Problem::new(Code::Forbidden, "the metrics concern the whole cluster, and the caller has a team"));
     }
     crate::resources::gauges::sample(&api).await;
     let response = ([(header::CONTENT_TYPE, METRICS_TYPE)], api.backend.metrics());

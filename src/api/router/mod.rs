@@ -7,6 +7,8 @@ mod region_server;
 #[cfg(test)]
 mod secrets_tests;
 pub(crate) mod serve;
+#[cfg(test)]
+mod teams_tests;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -14,9 +16,10 @@ use std::sync::LazyLock;
 use ampora_raft::records::Role;
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::handler::Handler;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{MethodFilter, MethodRouter, get, on};
 use http::{Method, Uri};
 
 use crate::Api;
@@ -71,11 +74,47 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
 fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
-        let state = (api.clone(), route.access, route.has_open_dry_run, route.across_regions);
-        let guard = middleware::from_fn_with_state(state, guard);
-        router = router.route(route.endpoint.path, route.handler.route_layer(guard));
+        let Route { endpoint, access, has_open_dry_run, is_open_to_teams, across_regions, handler, .. } = route;
+        let rules = Rules { access, has_open_dry_run, is_open_to_teams, across_regions };
+        let guard = middleware::from_fn_with_state((api.clone(), rules), guard);
+        router = router.route(endpoint.path, narrowing(&endpoint.method, handler).route_layer(guard));
     }
     router
+}
+
+/// Makes the state of a handler the API as the caller's team sees it. A handler has no other way to reach the node.
+fn narrowing(method: &Method, handler: MethodRouter<Api>) -> MethodRouter<Api> {
+    let method = MethodFilter::try_from(method.clone()).expect("endpoints have standard methods");
+    on(method, move |State(api): State<Api>, request: Request| {
+        let team = request.extensions().get::<Caller>().and_then(|caller| caller.team.as_ref());
+        let narrowed = team.map(|team| api.narrowed(team));
+        Handler::call(handler, request, narrowed.unwrap_or(api))
+    })
+}
+
+/// The parts of a [`Route`] that decide whether a request reaches its handler.
+#[derive(Clone, Copy)]
+struct Rules {
+    access: Access,
+    has_open_dry_run: bool,
+    is_open_to_teams: bool,
+    across_regions: Option<AcrossRegions>,
+}
+
+impl Rules {
+    /// Refuses a caller with a team that asks for more than this cluster's part of that team.
+    fn check_team(self, caller: &Caller, uri: &Uri) -> Result<(), Problem> {
+        let mut query = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+        if caller.team.is_none() {
+            Ok(())
+        } else if !self.is_open_to_teams {
+            Err(Problem::new(Code::Forbidden, "this call concerns the whole cluster, and the caller has a team"))
+        } else if query.any(|(name, _)| name == "region") {
+            Err(Problem::at(Code::Forbidden, "/query/region", "a caller with a team cannot use other regions"))
+        } else {
+            Ok(())
+        }
+    }
 }
 
 fn assemble(api: Api, routes: Vec<Route>) -> Router {
@@ -87,15 +126,11 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
 }
 
 /// Authenticates and authorizes a request before passing it to its handler.
-async fn guard(
-    State((api, access, has_open_dry_run, across_regions)): State<(Api, Access, bool, Option<AcrossRegions>)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let Access::Needs(role) = access else {
+async fn guard(State((api, rules)): State<(Api, Rules)>, mut request: Request, next: Next) -> Response {
+    let Access::Needs(role) = rules.access else {
         return next.run(request).await;
     };
-    let role = if has_open_dry_run && is_dry_run(request.uri()) { Role::Viewer } else { role };
+    let role = if rules.has_open_dry_run && is_dry_run(request.uri()) { Role::Viewer } else { role };
     let client = request.extensions().get::<ClientAddr>().copied();
     if let Some((ticket, client)) = Ticket::from_cookie(&api, request.headers()).zip(client) {
         ticket.catch_up(&api, client).await;
@@ -104,12 +139,13 @@ async fn guard(
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
-    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::try_new(&api, &caller));
+    let allowed = auth::authorize(&caller, role).and_then(|()| rules.check_team(&caller, request.uri()));
+    let permit = allowed.and_then(|()| RequestPermit::try_new(&api, &caller));
     let mut response = match permit {
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(permit.clone());
-            let response = regions::route_by_region(&api, across_regions, request, next).await.into_response();
+            let response = regions::route_by_region(&api, rules.across_regions, request, next).await.into_response();
             drop(permit);
             response
         }

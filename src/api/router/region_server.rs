@@ -61,8 +61,10 @@ impl Api {
     /// Serves the clusters that this cluster has invited, and periodically calls its regions, until `tasks` is stopped.
     pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
         self.enable_region_calls(Arc::clone(&peering.key), tasks.clone());
+        let mut api = self.clone();
+        api.scan_limiter = Some(Arc::new(Semaphore::new(1)));
         let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
-            api: Api { scan_limiter: Some(Arc::new(Semaphore::new(1))), ..self.clone() },
+            api,
             routers: Arc::default(),
             // Use a separate task group, so that shutdown does not wait for the connections of other clusters.
             tasks: tasks.child_group(),
@@ -94,15 +96,15 @@ impl RegionServer {
 
 /// Builds a router with limits of its own, so that one cluster cannot lock out local operators or other clusters.
 fn build_router(shared: &Api) -> Router {
-    let caller_limits = CallerLimits::new(shared.settings.limits.concurrent_calls, STREAMS_MAX, 100);
-    let api = &Api { caller_limits, ..shared.clone() };
+    let mut api = shared.clone();
+    api.caller_limits = CallerLimits::new(shared.settings.limits.concurrent_calls, STREAMS_MAX, 100);
     let shared_routes = super::routes().into_iter().filter(|route| route.across_regions.is_some());
-    guarded_router(api, shared_routes.chain(host::routes()).collect())
+    guarded_router(&api, shared_routes.chain(host::routes()).collect())
         .fallback(deny)
         .method_not_allowed_fallback(deny)
         .layer(Extension(RosterWriteLock::default()))
         .layer(middleware::from_fn_with_state(api.clone(), request_layer::handle))
-        .with_state(api.clone())
+        .with_state(api)
 }
 
 /// Rejects a request for a route that other clusters may not call.

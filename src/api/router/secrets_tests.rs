@@ -34,6 +34,8 @@ async fn app() -> (TestApp, InstanceUid) {
         post.json(&form).send().await.ok(201);
     }
     app.write(Method::PUT, "/secrets/edge").json(&json!({"value": SECRET})).send().await.ok(201);
+    let team = app.request(Method::PUT, "/api/v1/teams/edge").role("admin");
+    team.json(&json!({"description": error})).send().await.ok(201);
     let version = app.get("/configurations/edge/versions/2").await.ok(200);
     let group = json!({
         "selector": format!("env=prod, db.password={SECRET}"),

@@ -62,6 +62,7 @@ pub fn renew(
         expires_at: None,
         expires_at_wall: None,
         created_by: None,
+        team: None,
     }))
 }
 

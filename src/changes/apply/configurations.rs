@@ -40,6 +40,7 @@ impl Planner<'_> {
         allow_errors: bool,
     ) -> Result<bool, ChangeError> {
         let name = validate_name(name, "")?;
+        let team = form.team.clone();
         let Upload { files, comment, allow_empty } = Upload::of(form)?;
         let files = self.visible(files).await?;
         let existing = self.with_versions.fleet.configuration(&name).cloned();
@@ -64,6 +65,7 @@ impl Planner<'_> {
         }
         let version = CreateVersion {
             configuration: Arc::clone(&name),
+            team,
             hash: self.add_files(&files)?,
             files: file_metadata(&files),
             synopsis: synopsis(&files).await?,

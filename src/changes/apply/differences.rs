@@ -55,8 +55,8 @@ pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values
     let [old_parts, parts] = [old, Some(group)].map(part_list);
     lines.extend((old_parts != parts).then(|| format!("parts: {old_parts} -> {parts}")));
     // A new group mentions these settings only if they differ from the defaults.
-    let [old_flow, flow] = [old, Some(group)].map(flow_settings);
-    let changed = old_flow.into_iter().zip(flow).filter(|(old, new)| old != new);
+    let [old_optional, optional] = [old, Some(group)].map(optional_settings);
+    let changed = old_optional.into_iter().zip(optional).filter(|(old, new)| old != new);
     lines.extend(changed.map(|((field, old), (_, new))| format!("{field}: {old} -> {new}")));
     let [old_plan, plan] = [old, Some(group)].map(|it| it.and_then(|it| Some(("plan", it.plan.as_ref()?))));
     let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
@@ -90,11 +90,14 @@ fn part_list(group: Option<&Group>) -> String {
     parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
 }
 
-fn flow_settings(group: Option<&Group>) -> [(&'static str, String); 2] {
-    let addresses = group.map(|group| group.addresses.join(", ")).filter(|list| !list.is_empty());
+fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 3] {
+    let list = |items: Option<&[Arc<str>]>| {
+        items.filter(|items| !items.is_empty()).map_or_else(|| "none".to_owned(), |items| items.join(", "))
+    };
     [
         ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
-        ("addresses", addresses.unwrap_or_else(|| "none".to_owned())),
+        ("addresses", list(group.map(|group| &*group.addresses))),
+        ("teams", list(group.map(|group| &*group.teams))),
     ]
 }
 

@@ -176,6 +176,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.variables.get_or_insert_default();
     put.telemetry.get_or_insert(false);
     put.addresses.get_or_insert_default();
+    put.teams.get_or_insert_default();
     if put.assign == Assign::Keep {
         put.assign = Assign::Nothing;
     }
@@ -186,6 +187,8 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
 fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> bool {
     put.selector.as_ref() == Some(&group.selector)
         && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
+        && put.team.as_ref().is_none_or(|team| Some(team) == group.team.as_ref())
+        && put.teams.as_ref() == Some(&group.teams)
         && put.plan.as_ref() == Some(&group.plan)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
         && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))

@@ -1,4 +1,6 @@
 //! Finds the groups and configurations that a declared state does not list.
+//!
+//! A declared state covers only the objects of the caller's team, or those without a team if the caller has none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ impl Planner<'_> {
     /// Returns the groups to delete. A group to which another cluster is rolling out is skipped.
     pub(super) fn unlisted_groups(&mut self, listed: &BTreeSet<String>) -> Vec<Arc<Group>> {
         let mut deleted = Vec::new();
-        for group in self.before.fleet.groups(None).filter(|group| !listed.contains(&*group.name)) {
+        for group in covered_groups(&self.before.fleet).filter(|group| !listed.contains(&*group.name)) {
             match self.foreign_rollout(&group.name) {
                 Some(reason) => self.result.skipped.push(SkippedGroup { group: Arc::clone(&group.name), reason }),
                 None => deleted.push(Arc::clone(group)),
@@ -31,8 +33,9 @@ impl Planner<'_> {
         listed: &BTreeSet<String>,
     ) -> Result<(), ChangeError> {
         let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
-        for group in after.groups(None).filter(|group| !skipped.contains(&group.name)) {
-            let mut used = group.assigned.iter().flat_map(|release| release.versions());
+        for group in covered_groups(after).filter(|group| !skipped.contains(&group.name)) {
+            let used = group.assigned.iter().flat_map(|release| release.versions());
+            let mut used = used.filter(|(name, ..)| after.configuration(name).is_some_and(|it| it.team == group.team));
             if let Some((unlisted, ..)) = used.find(|(name, ..)| !listed.contains(&***name)) {
                 let (configuration, group) = (Arc::clone(unlisted), Arc::clone(&group.name));
                 return Err(ChangeError::PrunesAssigned { configuration, group });
@@ -42,9 +45,14 @@ impl Planner<'_> {
     }
 }
 
+fn covered_groups(fleet: &Fleet) -> impl Iterator<Item = &Arc<Group>> {
+    fleet.groups(None).filter(|group| group.team.as_ref() == fleet.scope())
+}
+
 /// Adds the deletion of each configuration that is not `listed` to `result`, or a warning if a group still needs it.
 pub fn prune_configurations(fleet: &Fleet, listed: &BTreeSet<String>, result: &mut ApplyResult) {
-    for stored in fleet.configurations(None).filter(|stored| !listed.contains(&*stored.name)) {
+    let covered = fleet.configurations(None).filter(|stored| stored.team.as_ref() == fleet.scope());
+    for stored in covered.filter(|stored| !listed.contains(&*stored.name)) {
         let name = &stored.name;
         match stored.versions.iter().find_map(|version| fleet.group_needing(&stored.reference_to(version))) {
             Some(group) => {

@@ -66,9 +66,10 @@ impl SecretRequest {
         fleet: &Fleet,
         vault: &Vault,
     ) -> Result<ChangeRequest, ChangeError> {
-        let (name, rest::PutSecret { value, hosts, revoke_old }) = (&self.name, &self.body);
+        let (name, rest::PutSecret { value, hosts, revoke_old, team }) = (&self.name, &self.body);
+        let team = team.as_ref().or(fleet.scope());
         let (stored, contents) =
-            (fleet.secret(name).and_then(|it| fleet.secret_value(it.value)), vault.contents(fleet));
+            (fleet.secret(team, name).and_then(|it| fleet.secret_value(it.value)), vault.contents(fleet));
         if value.is_none()
             && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| allows_more(&stored.hosts, new)))
         {
@@ -82,12 +83,18 @@ impl SecretRequest {
             let used = fleet.target_release(group).and_then(|release| release.secret(name));
             value.is_some() && used.is_some_and(|id| !fleet.may_offer_value(id))
         };
-        let users = fleet.groups_using(name).filter(|group| new.is_some() || *revoke_old || is_stuck(group));
+        let users = fleet.groups_using(team, name).filter(|group| new.is_some() || *revoke_old || is_stuck(group));
         let value = new.map(|value| contents.seal(fleet.keyring(), name, value)).transpose()?;
         let renewals =
             users.map(|group| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(name) });
         let renewals: Vec<_> = renewals.collect();
-        let put = PutSecret { name: Arc::clone(name), value, hosts: hosts.clone(), revokes_old: *revoke_old };
+        let put = PutSecret {
+            name: Arc::clone(name),
+            team: team.cloned(),
+            value,
+            hosts: hosts.clone(),
+            revokes_old: *revoke_old,
+        };
         ChangeRequest::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
     }
 }

@@ -18,14 +18,19 @@ use crate::{ChangeContext, ChangeError};
 /// The maximum number of warnings about one change.
 const WARNINGS_MAX: usize = 20;
 
-/// Returns the current values of the secrets to which a version refers.
+/// Returns the current values of a team's secrets to which a version refers.
 ///
 /// # Errors
 /// Fails if a secret without a default does not exist, or if its value is lost.
-pub(crate) fn resolve(fleet: &Fleet, version: &ReleaseRef, filled: &Template) -> Result<UsedSecrets, ChangeError> {
+pub(crate) fn resolve(
+    fleet: &Fleet,
+    team: Option<&Arc<str>>,
+    version: &ReleaseRef,
+    filled: &Template,
+) -> Result<UsedSecrets, ChangeError> {
     let mut used = UsedSecrets::new();
     for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
-        let (name, secret) = (&reference.name, fleet.secret(&reference.name));
+        let (name, secret) = (&reference.name, fleet.secret(team, &reference.name));
         let problem = match secret {
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
@@ -101,7 +106,8 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
 pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
     let Comparison { before, after, .. } = *comparison;
     let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
-        let has_new_members = before.group(&group.name).is_none_or(|old| old.selector != group.selector);
+        let has_new_members =
+            before.group(&group.name).is_none_or(|old| (&old.selector, &old.teams) != (&group.selector, &group.teams));
         has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
     });
     groups.filter_map(|group| warning(context, after, group)).take(WARNINGS_MAX).collect()
@@ -114,7 +120,7 @@ fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<
         return Some(format!("opamp.auth is open, so any program that connects can get the secret {first} of {name}"));
     }
     let is_unverified = |selector: &Selector| {
-        let mut tokens = fleet.enrollment_tokens(None).peekable();
+        let mut tokens = fleet.enrollment_tokens(None).filter(|token| group.admits(token.team())).peekable();
         let has_none = tokens.peek().is_none();
         has_none && selector.depends_on_reports(&[]) || tokens.any(|token| selector.depends_on_reports(&token.labels))
     };

@@ -8,8 +8,8 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
-    regions::RegionsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, times::parse_time,
-    tokens::TokensCommand,
+    regions::RegionsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, teams::TeamsCommand,
+    times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
 
@@ -59,6 +59,8 @@ Examples:
     Regions(ResourceArgs<RegionsCommand>),
     /// Show who changed what, and verify the records
     Audit(ResourceArgs<AuditCommand>),
+    /// Share the fleet among teams that see only their own part
+    Teams(ResourceArgs<TeamsCommand>),
     /// Manage the access tokens of people and programs
     Tokens(ResourceArgs<TokensCommand>),
     /// Manage the tokens with which agents enroll
@@ -104,6 +106,7 @@ impl ClientCommand {
             Self::Cluster(resource) => &mut resource.connection,
             Self::Regions(resource) => &mut resource.connection,
             Self::Audit(resource) => &mut resource.connection,
+            Self::Teams(resource) => &mut resource.connection,
             Self::Tokens(resource) => &mut resource.connection,
             Self::Enrollment(resource) => &mut resource.connection,
             Self::Backup(resource) => &mut resource.connection,

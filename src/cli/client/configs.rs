@@ -25,6 +25,7 @@ use super::error::ClientError;
 use super::http::Client;
 use super::output::Renderers;
 use super::table::Table;
+use super::teams::TeamArgs;
 use super::text::{RenderOptions, card, counted, escape_lines};
 use super::{CommandContext, watch};
 use crate::args::Format;
@@ -94,6 +95,8 @@ pub struct PutArgs {
     /// Accept empty files, which leave collectors without pipelines
     #[arg(long)]
     allow_empty: bool,
+    #[command(flatten)]
+    team: TeamArgs,
 }
 
 /// Arguments of `configs list`.
@@ -180,7 +183,8 @@ pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(),
 }
 
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
-    let query = UploadQuery { allow_empty: args.allow_empty.then_some(true), comment: args.comment };
+    let query =
+        UploadQuery { allow_empty: args.allow_empty.then_some(true), comment: args.comment, team: args.team.team };
     let call = CREATE_VERSION.at([&args.name]).query(&query);
     let call = match upload::content(&args.files, &args.file_names, args.content_type.as_deref())? {
         Content::Yaml(bytes) => call.raw_body("text/yaml", bytes),
@@ -236,6 +240,7 @@ fn version_name(configuration: &str, number: u32) -> String {
 fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
     Table::new(&list.items, options)
         .column("NAME", |item| &item.name)
+        .teams(|item| item.team.as_ref())
         .column("NEWEST", |item| item.newest)
         .column("VERSIONS", |item| item.versions_count)
         .column(if options.is_wide { "FULL HASH" } else { "HASH" }, |item| {

@@ -11,6 +11,7 @@ use super::cells::{age, cell, joined};
 use super::naming::find_by_id_or_name;
 use super::output::Renderers;
 use super::table::Table;
+use super::teams::TeamArgs;
 use super::text::card;
 use super::times::parse_seconds;
 use super::tokens::{expiry, revoke, secret};
@@ -57,6 +58,8 @@ pub struct CreateArgs {
     /// Label for the agents that use it; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    #[command(flatten)]
+    team: TeamArgs,
 }
 
 /// Parses a `KEY=VALUE` argument.
@@ -102,8 +105,14 @@ pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) ->
         EnrollmentCommand::List(limit) => {
             context.show_list(&context.client.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit).await?, LIST)
         }
-        EnrollmentCommand::Create(CreateArgs { name, uses, ttl, labels }) => {
-            let body = NewEnrollmentToken { name, uses, ttl_seconds: ttl, labels: Some(labels.into_iter().collect()) };
+        EnrollmentCommand::Create(CreateArgs { name, uses, ttl, labels, team }) => {
+            let body = NewEnrollmentToken {
+                name,
+                uses,
+                ttl_seconds: ttl,
+                labels: Some(labels.into_iter().collect()),
+                team: team.team,
+            };
             context.show(&context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?, CREATED)
         }
         EnrollmentCommand::Revoke { which, yes } => {
@@ -151,6 +160,7 @@ mod tests {
             token: Some("amp_x".to_owned()),
             used: 2,
             uses: None,
+            team: None,
         };
         let spent = EnrollmentToken {
             expires_at: Some("1970-01-02T00:00:00.000Z".to_owned()),

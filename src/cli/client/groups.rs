@@ -26,6 +26,7 @@ use super::output::Renderers;
 use super::plan::{self, PlanArgs};
 use super::rollouts::{failed_agents_hint, follow_hint};
 use super::table::Table;
+use super::teams::{self, TeamArgs};
 use super::text::{RenderOptions, agents_text, card, escape_lines};
 use super::{CommandContext, watch};
 use crate::CliError;
@@ -144,6 +145,14 @@ pub struct PutArgs {
     /// Remove all addresses
     #[arg(long, conflicts_with = "addresses")]
     no_address: bool,
+    #[command(flatten)]
+    team: TeamArgs,
+    /// For a group without a team: admit the agents of this team, or of all with '*'; replaces the group's list
+    #[arg(long = "admit", value_name = "TEAM", value_delimiter = ',')]
+    teams: Vec<Arc<str>>,
+    /// Admit only agents without a team
+    #[arg(long, conflicts_with = "teams")]
+    no_admit: bool,
     /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
@@ -237,6 +246,7 @@ fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.plan == after.plan
         && before.telemetry == after.telemetry
         && before.addresses == after.addresses
+        && before.teams == after.teams
         && before.variables == after.variables
 }
 
@@ -245,13 +255,15 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     let configuration = args.assign.clone().map(|assign| Some(assign.into())).or(args.no_config.then_some(None));
     let plan = args.plan.group_plan()?.map(Some).or(args.no_plan.then_some(None));
     let addresses = (args.no_address || !args.addresses.is_empty()).then(|| args.addresses.clone());
+    let teams = (args.no_admit || !args.teams.is_empty()).then(|| args.teams.clone());
     let has_setting = args.selector.is_some()
         || args.priority.is_some()
         || configuration.is_some()
         || args.pace.is_some()
         || plan.is_some()
         || args.telemetry.is_some()
-        || addresses.is_some();
+        || addresses.is_some()
+        || teams.is_some();
     // These options alone change the group's open rollout.
     let steers =
         args.drop.expected_drop().is_some() || args.overrides.now.is_some() || args.overrides.replaces().is_some();
@@ -271,6 +283,8 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         plan,
         telemetry: args.telemetry,
         addresses,
+        team: args.team.team.clone(),
+        teams,
         expected_drop: args.drop.expected_drop(),
         allow_missing: args.allow_missing,
         ..PutGroup::default()
@@ -281,6 +295,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
     Table::new(&list.items, options)
         .regions(list.incomplete.as_deref(), |group| group.region.as_ref())
         .column("NAME", |group| &group.name)
+        .teams(|group| group.team.as_ref())
         .column("PRIORITY", |group| group.priority)
         .column("SELECTOR", |group| &group.selector)
         .column("CONFIG", assigned_text)
@@ -308,6 +323,8 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("pace", cell(&group.pace))], plan::lines));
     lines.push(("telemetry", cell(group.telemetry)));
     lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));
+    lines.extend(teams::line(group.team.as_ref()));
+    lines.extend((!group.teams.is_empty()).then(|| ("admits", joined(&group.teams, ", "))));
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(quarantine) = &group.quarantined {

@@ -49,6 +49,7 @@ mod rollouts;
 mod secrets;
 mod status;
 mod table;
+mod teams;
 #[cfg(test)]
 mod testing;
 mod text;
@@ -177,6 +178,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
         ClientCommand::Regions(resource) => regions::run(context, resource.command).await,
         ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
+        ClientCommand::Teams(resource) => teams::run(context, resource.command).await,
         ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
         ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
         ClientCommand::Backup(resource) => backup::run(context, resource.command).await,

@@ -39,6 +39,12 @@ impl<'a, T> Table<'a, T> {
         if has_regions { self.column("CLUSTER", |item| optional(region(item))) } else { self }
     }
 
+    /// Adds the column `TEAM`, if an item has a team.
+    pub(super) fn teams<V: Display>(self, team: impl Fn(&'a T) -> Option<V>) -> Self {
+        let has_teams = self.items.iter().any(|item| team(item).is_some());
+        if has_teams { self.column("TEAM", |item| optional(team(item))) } else { self }
+    }
+
     /// Adds a column.
     pub(super) fn column<V: Display>(mut self, heading: &'static str, value: impl Fn(&'a T) -> V) -> Self {
         self.headings.push(heading);

@@ -11,6 +11,7 @@ use super::cells::{age, cell, joined, optional};
 use super::naming::find_by_id_or_name;
 use super::output::{Renderers, print_note};
 use super::table::Table;
+use super::teams::{self, TeamArgs};
 use super::text::card;
 use super::times::parse_seconds;
 use crate::args::Format;
@@ -47,6 +48,8 @@ pub struct CreateArgs {
     /// Lifetime of the token, such as 24h or 90d [default: forever]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
+    #[command(flatten)]
+    team: TeamArgs,
 }
 
 fn role_parser() -> impl TypedValueParser<Value = Role> {
@@ -59,6 +62,7 @@ const LIST: Renderers<TokenList> = Renderers {
             .column("ID", |token| &token.id)
             .column("NAME", |token| &token.name)
             .column("ROLE", |token| &token.role)
+            .teams(|token| token.team.as_ref())
             .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
             .wide("BY", |token| optional(token.created_by.as_ref()))
@@ -69,13 +73,10 @@ const LIST: Renderers<TokenList> = Renderers {
 
 const CREATED: Renderers<Token> = Renderers {
     text: |token, _| {
-        card(&[
-            ("id", cell(&token.id)),
-            ("name", cell(&token.name)),
-            ("role", cell(&token.role)),
-            ("expires", expiry(token.expires_at.as_deref())),
-            ("token", secret(token.token.as_deref())),
-        ])
+        let mut lines = vec![("id", cell(&token.id)), ("name", cell(&token.name)), ("role", cell(&token.role))];
+        lines.extend(teams::line(token.team.as_ref()));
+        lines.extend([("expires", expiry(token.expires_at.as_deref())), ("token", secret(token.token.as_deref()))]);
+        card(&lines)
     },
     names: |token| vec![cell(&token.id)],
 };
@@ -95,8 +96,8 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
         TokensCommand::List(limit) => {
             context.show_list(&context.client.list(LIST_TOKENS.call(), limit.limit).await?, LIST)
         }
-        TokensCommand::Create(CreateArgs { name, role, ttl }) => {
-            let call = CREATE_TOKEN.call().body(&NewToken { name, role, ttl_seconds: ttl });
+        TokensCommand::Create(CreateArgs { name, role, ttl, team }) => {
+            let call = CREATE_TOKEN.call().body(&NewToken { name, role, ttl_seconds: ttl, team: team.team });
             context.show(&context.client.call(call).await?, CREATED)
         }
         TokensCommand::Revoke { which } => {
@@ -162,6 +163,7 @@ mod tests {
             name: name.into(),
             role,
             token: None,
+            team: None,
         }
     }
 

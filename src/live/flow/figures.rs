@@ -104,6 +104,19 @@ impl Figures {
         }
     }
 
+    /// Returns the figures of the groups that `is_kept` accepts.
+    #[must_use]
+    pub fn of_groups(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let losses = self.losses.iter().filter(|(place, _)| is_kept(&place.group));
+        let queues = self.queues.iter().filter(|(place, _)| is_kept(&place.group));
+        Self {
+            sums: self.sums.of_groups(&is_kept),
+            at: self.at,
+            losses: losses.map(|(place, loss)| (place.clone(), *loss)).collect(),
+            queues: queues.map(|(place, queue)| (place.clone(), *queue)).collect(),
+        }
+    }
+
     /// Returns the rates of all groups, or of only one.
     pub fn traffic(&self, only: Option<&str>) -> Traffic {
         let mut traffic = Traffic::default();

@@ -7,6 +7,7 @@
 mod entry;
 mod problems;
 mod redaction;
+mod tally;
 mod trigrams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +23,9 @@ use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
 pub use self::entry::IndexedAgent;
-use self::problems::Problems;
 pub use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
+use self::tally::Tally;
 pub use self::trigrams::Trigrams;
 use super::flow::{Standing, Standings};
 use super::state::StateContext;
@@ -46,17 +47,12 @@ pub struct AgentIndex {
     pub(crate) checked_at: FleetTime,
     /// This node's ID while it is starting; see [`StateContext::starting_node`].
     starting_node: Option<NodeId>,
-    agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
-    by_condition: [usize; Condition::ALL.len()],
-    by_config: [usize; ConfigCondition::ALL.len()],
-    by_owner: BTreeMap<NodeId, usize>,
-    by_group: Map<Arc<str>, usize, LEAF_SIZE>,
     /// The standings that owners had reported.
     standings: Standings,
-    by_standing: Map<(Option<Arc<str>>, Standing), usize, LEAF_SIZE>,
-    /// The number of agents that lost their node and are expected to reconnect.
-    awaiting_reconnect: usize,
-    problems: Problems,
+    /// The agents that `fleet` shows.
+    shown: Tally,
+    /// The agents of each team that has any.
+    teams: Map<Arc<str>, Arc<Tally>, LEAF_SIZE>,
 }
 
 /// The changes of groups and rollouts between two states.
@@ -64,7 +60,7 @@ pub struct AgentIndex {
 struct GroupChanges {
     /// Groups whose members may have a different desired configuration.
     assignments: BTreeSet<Arc<str>>,
-    /// The new record of each group that was created or whose selector or priority changed. `None` for a deleted group.
+    /// The new record of each group that was created or whose membership changed. `None` for a deleted group.
     memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
     /// The releases of the rollouts that changed. An agent follows the rollout of its trial even outside its group.
     releases: BTreeSet<ReleaseId>,
@@ -75,7 +71,7 @@ impl GroupChanges {
         let mut changes = Self::default();
         for name in new.changed_groups(old) {
             let records = [old.group(&name), new.group(&name)];
-            let [before, after] = records.map(|group| group.map(|group| (&group.selector, group.priority)));
+            let [before, after] = records.map(|group| group.map(|group| group.membership()));
             if before != after {
                 changes.memberships.insert(Arc::clone(&name), records[1].cloned());
             }
@@ -98,7 +94,7 @@ impl GroupChanges {
     fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
         agent.assignment.group.as_ref().is_some_and(|name| self.memberships.contains_key(name))
-            || changed.any(|group| group.selector.matches(&agent.record))
+            || changed.any(|group| group.selects(&agent.record))
     }
 
     fn may_affect(&self, agent: &IndexedAgent) -> bool {
@@ -117,8 +113,14 @@ impl AgentIndex {
             && !self.is_check_due(context)
     }
 
+    /// Returns `true` if both indices are as of the same entry, and have the same entries for their agents.
+    pub fn is_same_state(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|index| index.shown.agents.root().map(|root| root.identity()));
+        (self.applied_index, self.checked_at) == (other.applied_index, other.checked_at) && own == others
+    }
+
     fn is_check_due(&self, context: StateContext) -> bool {
-        self.awaiting_reconnect > 0 && context.fleet_time.abs_diff(self.checked_at) >= DEADLINE_CHECK_INTERVAL_MS
+        self.shown.awaiting_reconnect > 0 && context.fleet_time.abs_diff(self.checked_at) >= DEADLINE_CHECK_INTERVAL_MS
     }
 
     /// Returns a copy of this index, updated to the later state `fleet`.
@@ -131,7 +133,7 @@ impl AgentIndex {
         next.standings = standings.clone();
         let group_changes = GroupChanges::between(&self.fleet, fleet);
         let is_check_due = self.is_check_due(context);
-        if is_check_due || self.awaiting_reconnect == 0 {
+        if is_check_due || self.shown.awaiting_reconnect == 0 {
             next.checked_at = context.fleet_time;
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
@@ -160,85 +162,93 @@ impl AgentIndex {
                 let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
                 IndexedAgent::new(fleet, record, redacted, group, (context, standings), &mut assignments)
             });
-            next.replace(uid, new.map(Arc::new));
+            next.replace(uid, new.map(Arc::new).as_ref());
         }
         next
     }
 
-    /// Replaces an agent's entry, or removes it if `new` is `None`, and updates all counts.
-    fn replace(&mut self, uid: InstanceUid, new: Option<Arc<IndexedAgent>>) {
-        let old = match &new {
-            Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
-            None => self.agents.remove_cow(&uid),
-        };
-        for (agent, delta) in [(old, -1), (new, 1)] {
-            let Some(agent) = agent else { continue };
-            let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
-            adjust(&mut self.by_condition[agent.condition as usize]);
-            adjust(&mut self.by_config[agent.config as usize]);
-            if let Some(owner) = agent.owner {
-                adjust(self.by_owner.entry(owner).or_default());
+    /// Returns the index as a team sees it, in constant time. The result cannot be [advanced](Self::advance). An index
+    /// that is narrowed already keeps its team.
+    #[must_use]
+    pub fn narrowed(&self, team: &Arc<str>) -> Self {
+        if self.fleet.scope().is_some() {
+            return self.clone();
+        }
+        Self {
+            fleet: self.fleet.narrowed(team),
+            standings: Standings::default(),
+            shown: self.teams.get(team).map(|tally| Tally::clone(tally)).unwrap_or_default(),
+            teams: Map::default(),
+            ..*self
+        }
+    }
+
+    /// Replaces an agent's entry, or removes it if `new` is `None`.
+    fn replace(&mut self, uid: InstanceUid, new: Option<&Arc<IndexedAgent>>) {
+        let old = self.shown.replace(uid, new);
+        let [left, entered] = [old.as_ref(), new].map(|agent| agent?.record.team());
+        if let Some(team) = left.filter(|left| Some(*left) != entered)
+            && let Some(tally) = self.teams.get_mut_cow(team)
+        {
+            Arc::make_mut(tally).replace(uid, None);
+            if tally.agents.len() == 0 {
+                self.teams.remove_cow(team);
             }
-            if let Some(group) = &agent.assignment.group {
-                problems::adjust_count(&mut self.by_group, Arc::clone(group), delta);
-            }
-            problems::adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
-            if agent.is_awaiting_reconnect() {
-                adjust(&mut self.awaiting_reconnect);
-            }
-            self.problems.update(&agent, delta);
+        }
+        if let Some(team) = entered {
+            Arc::make_mut(self.teams.get_or_insert_cow(Arc::clone(team), Arc::default)).replace(uid, new);
         }
     }
 
     /// Returns an agent, or `None` if it is unknown or has no description.
     pub fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
-        self.agents.get(&uid)
+        self.shown.agents.get(&uid)
     }
 
     /// Iterates over the agents after `after`, sorted by uid.
     pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        self.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent)
+        self.shown.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent)
     }
 
     /// Returns the agents that were recomputed since `old`, sorted.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
-        changed_keys(&old.agents, &self.agents)
+        changed_keys(&old.shown.agents, &self.shown.agents)
     }
 
     /// Returns the number of agents.
     pub fn total(&self) -> usize {
-        self.agents.len()
+        self.shown.agents.len()
     }
 
     /// Returns the number of agents with the given condition.
     pub fn count(&self, condition: Condition) -> usize {
-        self.by_condition[condition as usize]
+        self.shown.by_condition[condition as usize]
     }
 
     /// Returns the number of agents with the given configuration condition.
     pub fn count_config(&self, config: ConfigCondition) -> usize {
-        self.by_config[config as usize]
+        self.shown.by_config[config as usize]
     }
 
     /// Returns the number of members of a group.
     pub fn count_members(&self, group: &str) -> usize {
-        self.by_group.get(group).copied().unwrap_or(0)
+        self.shown.by_group.get(group).copied().unwrap_or(0)
     }
 
     /// Returns the numbers of agents by group and standing.
     pub fn count_standings(&self) -> impl Iterator<Item = (Option<&Arc<str>>, Standing, usize)> {
-        self.by_standing.into_iter().map(|((group, standing), count)| (group.as_ref(), *standing, *count))
+        self.shown.by_standing.into_iter().map(|((group, standing), count)| (group.as_ref(), *standing, *count))
     }
 
     /// Returns the number of agents that a node owns.
     pub fn count_owned(&self, node: NodeId) -> usize {
-        self.by_owner.get(&node).copied().unwrap_or(0)
+        self.shown.by_owner.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns the problems of agents: errors before warnings, then by descending number of agents.
     pub fn problems(&self) -> impl Iterator<Item = SharedProblem> {
-        self.problems.ranked(self)
+        self.shown.problems.ranked(self)
     }
 }
 

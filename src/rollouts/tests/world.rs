@@ -62,8 +62,15 @@ impl World {
             let hash = Files { version, gateway: 0 }.hash();
             world.commit(StageBody { hash, part: 0, parts: 1, bytes: vec![version].into() }).check().unwrap();
             let (configuration, synopsis) = (format!("v{version}").into(), Synopsis::default());
-            let create =
-                CreateVersion { configuration, hash, files: Vec::new(), synopsis, comment: "".into(), after: None };
+            let create = CreateVersion {
+                configuration,
+                hash,
+                files: Vec::new(),
+                synopsis,
+                comment: "".into(),
+                after: None,
+                team: None,
+            };
             world.commit(create).check().unwrap();
         }
         world
@@ -79,7 +86,7 @@ impl World {
     }
 
     pub(super) fn entry(&self, proposal: impl Into<Proposal>) -> Entry {
-        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None };
+        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
         Entry { fleet_time: self.fleet_time(), wall_time: self.wall_time_in(0), origin, proposal: proposal.into() }
     }
 

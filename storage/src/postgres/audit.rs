@@ -214,6 +214,7 @@ fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
         after: json(11)?.into(),
         previous: hash(12)?,
         hash: hash(13)?,
+        team: None,
     };
     Ok((lineage.as_u128(), record))
 }

@@ -35,7 +35,7 @@ impl Fixture {
         let entry = Entry {
             fleet_time: FleetTime::from_ms(1),
             wall_time: WallTime::from_ms(1),
-            origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None },
+            origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None },
             proposal,
         };
         self.fleet.apply(self.index, &entry)
@@ -97,6 +97,7 @@ fn create_large_rows(fixture: &mut Fixture) -> Vec<RowKey> {
                 synopsis: Synopsis::default(),
                 comment: "".into(),
                 after: None,
+                team: None,
             }));
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }

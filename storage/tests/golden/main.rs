@@ -15,6 +15,7 @@ mod regions;
 mod rows;
 mod secrets;
 mod silence;
+mod teams;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

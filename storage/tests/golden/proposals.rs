@@ -102,6 +102,7 @@ pub(crate) fn token(role: Role) -> Token {
         expires_at: (role != Role::Admin).then_some(DeadlineTime::from_ms(2)),
         expires_at_wall: Some(WallTime::from_ms(7)),
         created_by: Some("admin".into()),
+        team: None,
     }
 }
 
@@ -205,6 +206,7 @@ fn proposals() -> Vec<Proposal> {
             synopsis: synopsis(),
             comment: "why".into(),
             after: None,
+            team: None,
         }),
     ];
     samples.extend(groups::proposals());
@@ -225,6 +227,7 @@ fn proposals() -> Vec<Proposal> {
     samples.push(ampora_raft::proposal::StreamLogs { agent: uid(1), seconds: 300 }.into());
     samples.extend(super::regions::proposals());
     samples.extend(super::secrets::proposals());
+    samples.extend(super::teams::proposals());
     samples.extend(access::tokens());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
@@ -239,7 +242,7 @@ pub(crate) fn entry(proposal: Proposal) -> Entry {
     Entry {
         fleet_time: FleetTime::from_ms(123_456),
         wall_time: WallTime::from_ms(1_700_000_000_000),
-        origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency },
+        origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency, team: None },
         proposal,
     }
 }

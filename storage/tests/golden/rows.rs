@@ -103,6 +103,8 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         revision: 12,
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
+        team: None,
+        teams: Vec::new(),
     })
 }
 
@@ -127,6 +129,7 @@ fn dispatches() -> Vec<Arc<Dispatch>> {
                 expires_at_wall: WallTime::from_ms(4),
                 state,
                 counts: Counts { queued: 1, sent: 2, succeeded: 3, failed: 4, expired: 5, cancelled: 300 },
+                team: None,
             })
         })
         .collect()
@@ -209,7 +212,12 @@ fn rows() -> Vec<Row> {
             admin_address: "b:2".into(),
             registered_at: WallTime::from_ms(4),
         })),
-        Row::Configuration(Arc::new(Configuration { name: "conf".into(), versions: vec![version()], newest: 3 })),
+        Row::Configuration(Arc::new(Configuration {
+            name: "conf".into(),
+            versions: vec![version()],
+            newest: 3,
+            team: None,
+        })),
         Row::BodyMeta(Arc::new(BodyMeta {
             parts: 64,
             present: u64::MAX,
@@ -244,7 +252,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
-    [rows, super::regions::rows(), super::secrets::rows()].concat()
+    [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows()].concat()
 }
 
 #[test]
@@ -323,6 +331,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Secret("token".into()),
         RowKey::SecretValue(super::secrets::VALUE),
         RowKey::Keyring,
+        RowKey::Team("pay".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

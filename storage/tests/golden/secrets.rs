@@ -23,11 +23,12 @@ pub(crate) fn proposals() -> [Proposal; 3] {
         value: Some(EncryptedValue { id: VALUE, sealed: sealed(DATA_KEY), has_brace: true }),
         hosts: Some(vec!["otlp.example".into()]),
         revokes_old: true,
+        team: None,
     };
     let edits = vec![
         Edit::PutSecret(put),
         Edit::RenewSecret { group: "edge".into(), secret: "token".into() },
-        Edit::DeleteSecret { name: "old".into() },
+        Edit::DeleteSecret { name: "old".into(), team: None },
     ];
     [
         Change { edits, ..Change::default() }.into(),
@@ -38,7 +39,14 @@ pub(crate) fn proposals() -> [Proposal; 3] {
 
 pub(crate) fn rows() -> Vec<Row> {
     let (name, [created_at, changed_at]) = (Arc::<str>::from("token"), [8, 9].map(WallTime::from_ms));
-    let secret = Secret { name: Arc::clone(&name), value: VALUE, created_at, changed_at, changed_by: "admin".into() };
+    let secret = Secret {
+        name: Arc::clone(&name),
+        value: VALUE,
+        created_at,
+        changed_at,
+        changed_by: "admin".into(),
+        team: None,
+    };
     let value = SecretValue {
         id: VALUE,
         secret: Arc::clone(&name),
@@ -47,6 +55,7 @@ pub(crate) fn rows() -> Vec<Row> {
         has_brace: true,
         hosts: vec!["otlp.example".into()],
         is_revoked: false,
+        team: None,
     };
     let data_keys = vec![(DATA_KEY, sealed(KEY))];
     let keyring = Keyring { key: Some(KEY), data_keys, since: created_at, is_exported: true, revision: 10 };

@@ -51,6 +51,7 @@ fn audit_chain(count: u64) -> Vec<Arc<AuditRecord>> {
             after: r#"{"a":{"x":"\u0001é\"\\\n","z":18446744073709551615},"bb":[true,null,-5],"long key":""}"#.into(),
             previous,
             hash: [0; 32],
+            team: None,
         };
         if seq == 2 {
             record.before = r#"{"text":"\u0000"}"#.into();

@@ -47,7 +47,7 @@ pub enum Basis {
 impl Fleet {
     /// Returns the group of an agent, and the release that it should run.
     ///
-    /// The agent belongs to the matching group with the highest priority. In a tie, a group with conditions
+    /// The agent belongs to the group that [selects](Group::selects) it with the highest priority. In a tie, a group with conditions
     /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
     /// assignment, the agent gets nothing from other groups. The release is always one that the agent
     /// [can run](AgentRecord::can_run). Every offer comes from this function.
@@ -139,7 +139,7 @@ impl Fleet {
     }
 
     fn may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        agent.can_run(release) && !self.is_revoked_for(agent, release)
+        agent.can_run(release) && release.may_reach(agent) && !self.is_revoked_for(agent, release)
     }
 
     /// Returns `true` if the trial has failed, or its rollout has been withdrawn.

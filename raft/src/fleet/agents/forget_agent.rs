@@ -49,7 +49,7 @@ impl Command for ForgetAgent {
             ("name", Json::from(&agent.description.name)),
             ("queued", Json::from(queued)),
         ]);
-        cx.audit("agent.forget", &uid, before, Json::Null);
+        cx.audit_in(agent.team(), "agent.forget", &uid, before, Json::Null);
         let is_removed = fleet.forget(cx, uid);
         Ok(Removal { count: u32::from(is_removed), more: !is_removed })
     }

@@ -37,16 +37,14 @@ impl Command for NoteRead {
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        if fleet.agent(self.agent).is_none() {
-            return Err(Rejection::UnknownAgent(self.agent));
-        }
+        let agent = fleet.agent(self.agent).ok_or(Rejection::UnknownAgent(self.agent))?;
         let body = match self.body {
             RawBody::EffectiveConfig => "effective-config",
             RawBody::Health => "health",
             RawBody::Components => "components",
         };
         let details = Json::object([("body", Json::from(body)), ("hash", Json::or_null(self.hash.map(Json::text)))]);
-        cx.audit("agent.read_raw", &self.agent, Json::Null, details);
+        cx.audit_in(agent.team(), "agent.read_raw", &self.agent, Json::Null, details);
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::postings::TermHash;
 use crate::fleet::{Derived, Fleet};
 use crate::ids::InstanceUid;
-use crate::records::AgentRecord;
+use crate::records::{AgentRecord, TEAM_LABEL};
 use crate::selector::{Expr, Field, Key, Selector, Term, Test};
 
 /// A search over the agents, sorted by uid.
@@ -49,22 +49,39 @@ impl Fleet {
         Search {
             fleet: self,
             selectors: selector.map(|selector| vec![selector]),
-            plan: selector.and_then(|selector| SearchPlan::of(selector.expr())),
+            plan: self.within_scope(selector.and_then(|selector| SearchPlan::of(selector.expr()))),
         }
     }
 
     /// Searches for agents that match at least one of the selectors.
     pub fn search_any<'a>(&'a self, selectors: Vec<&'a Selector>) -> Search<'a> {
         let plans = selectors.iter().map(|selector| SearchPlan::of(selector.expr()));
-        Search { fleet: self, plan: plans.collect::<Option<_>>().map(SearchPlan::Any), selectors: Some(selectors) }
+        let plan = self.within_scope(plans.collect::<Option<_>>().map(SearchPlan::Any));
+        Search { fleet: self, plan, selectors: Some(selectors) }
+    }
+
+    /// Makes the search of a narrowed fleet skip the agents of other teams, so that its cost does not depend on them.
+    fn within_scope(&self, plan: Option<SearchPlan>) -> Option<SearchPlan> {
+        let Some(team) = self.scope() else {
+            return plan;
+        };
+        Some(SearchPlan::All(plan.into_iter().chain([SearchPlan::One(label_hash(TEAM_LABEL, team))]).collect()))
+    }
+
+    /// Returns `true` if a team has an agent, with or without a description.
+    pub(in crate::fleet) fn has_agents_in(&self, team: &Arc<str>) -> bool {
+        let mut candidates = self.postings_of(label_hash(TEAM_LABEL, team));
+        candidates.any(|uid| self.agent_record(uid).is_some_and(|agent| agent.team() == Some(team)))
+    }
+
+    fn postings_of(&self, term: TermHash) -> impl Iterator<Item = InstanceUid> {
+        let seek = move |from| self.derived.postings.seek(term, from);
+        std::iter::successors(seek(InstanceUid::nil()), move |uid| successor(*uid).and_then(seek))
     }
 
     /// Iterates over the agents with this name, sorted by uid.
     pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        let term = field_hash(Field::Name, name);
-        let seek = move |from| self.derived.postings.seek(term, from);
-        let uids = std::iter::successors(seek(InstanceUid::nil()), move |uid| successor(*uid).and_then(seek));
-        uids.filter_map(|uid| self.agent(uid))
+        self.postings_of(field_hash(Field::Name, name)).filter_map(|uid| self.agent(uid))
     }
 }
 
@@ -218,7 +235,7 @@ fn term_hashes(record: &AgentRecord) -> BTreeSet<TermHash> {
     let server = record.server_labels.iter();
     let reported = description.labels.iter().filter(|label| {
         let is_overridden = record.server_labels.iter().any(|(key, _)| *key == label.key);
-        label.scalar && !is_overridden
+        label.scalar && !is_overridden && *label.key != *TEAM_LABEL
     });
     fields
         .into_iter()

@@ -33,6 +33,7 @@ impl Command for StreamLogs {
         let Self { agent: uid, seconds } = *self;
         let now = cx.fleet_time;
         let agent = fleet.agent(uid).ok_or(Rejection::UnknownAgent(uid))?;
+        let team = agent.team().cloned();
         let is_open = fleet.log_stream(uid, now).is_some();
         if seconds == 0 && !is_open {
             return Ok(());
@@ -52,7 +53,13 @@ impl Command for StreamLogs {
         let stream = LogStream { agent: uid, until: now + duration_ms, until_wall: cx.wall_time + duration_ms };
         fleet.log_streams.put(cx, uid, stream);
         cx.effect(Effect::AgentChanged { uid, may_change_desired: true });
-        cx.audit("agent.stream_logs", &uid, Json::Null, Json::object([("seconds", Json::from(seconds))]));
+        cx.audit_in(
+            team.as_ref(),
+            "agent.stream_logs",
+            &uid,
+            Json::Null,
+            Json::object([("seconds", Json::from(seconds))]),
+        );
         Ok(())
     }
 }

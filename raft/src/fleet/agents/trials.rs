@@ -35,7 +35,9 @@ impl Fleet {
             return;
         }
         let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
-        if let Some(entered) = name(agent).filter(|entered| Some(*entered) != name(before)) {
+        if let Some(entered) =
+            name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
+        {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
             let course = Arc::make_mut(&mut agent.course);
             course.is_native = settled.is_some_and(|settled| course.release != Some(settled.id));
@@ -161,7 +163,7 @@ impl Fleet {
         }
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.course.group.as_ref()];
-        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|rollout| is_meant(&rollout.to));
+        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|it| it.to.may_reach(agent) && is_meant(&it.to));
         let maker = recent().find(|rollout| groups.contains(&Some(&rollout.group))).or_else(|| recent().next())?;
         Some((maker.to.id, Basis::Rollout(maker.id)))
     }

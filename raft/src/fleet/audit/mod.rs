@@ -27,6 +27,8 @@ use crate::records::{AuditHead, AuditRecord};
 /// A change as reported by the function that applies a proposal.
 #[derive(Clone, Debug)]
 pub(super) struct AuditedChange {
+    /// The team that sees the record.
+    pub(super) team: Option<Arc<str>>,
     pub(super) action: &'static str,
     pub(super) target: Arc<str>,
     pub(super) before: Json,
@@ -74,6 +76,7 @@ impl Fleet {
             after: change.after.canonical().into(),
             previous: head.hash,
             hash: [0; 32],
+            team: change.team,
         };
         record.hash = record.digest();
         head.hash = record.hash;

@@ -8,7 +8,7 @@ use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
     Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, Selection, StageScope,
-    StagedPlan, Target, TemporaryPart, Token, Version,
+    StagedPlan, Target, Team, TemporaryPart, Token, Version,
 };
 
 impl From<&Group> for Json {
@@ -25,6 +25,7 @@ impl From<&Group> for Json {
             ("selector", Self::from(&group.selector.source)),
             ("telemetry", Self::from(group.telemetry)),
         ]);
+        let object = object.with_team(group.team.as_ref()).with_list("teams", group.teams.iter().map(Self::from));
         object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))
     }
 }
@@ -49,6 +50,14 @@ impl Json {
             && !items.is_empty()
         {
             fields.insert(name, Self::List(items));
+        }
+        self
+    }
+
+    /// Adds the team to an object that has one.
+    pub(in crate::fleet) fn with_team(mut self, team: Option<&Arc<str>>) -> Self {
+        if let Self::Object(fields) = &mut self {
+            fields.extend(team.map(|team| ("team", Self::from(team))));
         }
         self
     }
@@ -154,6 +163,7 @@ impl From<&Token> for Json {
             ("name", Self::from(&token.name)),
             ("role", Self::from(role_name(token.role))),
         ])
+        .with_team(token.team.as_ref())
     }
 }
 
@@ -175,6 +185,12 @@ impl From<&EnrollmentToken> for Json {
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
         Self::object([("expires_at_ms", Self::from(token.expires_at)), ("uses", Self::from(token.uses))])
+    }
+}
+
+impl From<&Team> for Json {
+    fn from(team: &Team) -> Self {
+        Self::object([("description", Self::from(&team.description))])
     }
 }
 

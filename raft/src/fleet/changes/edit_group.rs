@@ -8,6 +8,7 @@ use crate::effect::Effect;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length, check_selector_size};
 use crate::fleet::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX};
+use crate::fleet::teams::check_same_team;
 use crate::fleet::{Fleet, check_variables_size, limit_reached};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
@@ -37,11 +38,23 @@ impl Fleet {
         check_revision(stored.as_deref(), put.revision)?;
         let intent = session.intents.entry(Arc::clone(&put.name)).or_default();
         let mut group = match (&stored, &put.selector) {
-            (Some(stored), _) => (**stored).clone(),
+            (Some(stored), _) => {
+                check_same_team(&put.name, stored.team.as_ref(), put.team.as_ref())?;
+                (**stored).clone()
+            }
             (None, _) if put.start.is_some() => return Err(Rejection::UnknownGroup(Arc::clone(&put.name))),
-            (None, Some(selector)) => new_group(cx, &put.name, selector, intent.renames.as_deref()),
+            (None, Some(selector)) => {
+                let team = self.owner_of_new(cx, put.team.as_ref())?;
+                self.claim_name(cx, &put.name, team.as_ref())?;
+                intent.renames.take_if(|old| old.team != team);
+                Group { team, ..new_group(cx, &put.name, selector, intent.renames.as_deref()) }
+            }
             (None, None) => return Err(Rejection::SelectorMissing),
         };
+        if let Some(teams) = &put.teams {
+            self.check_teams(&group, teams)?;
+            group.teams.clone_from(teams);
+        }
         group.selector = put.selector.clone().unwrap_or(group.selector);
         group.priority = put.priority.unwrap_or(group.priority);
         group.pace = put.pace.unwrap_or(group.pace);
@@ -60,6 +73,7 @@ impl Fleet {
             assign(&mut group, release);
         }
         if let Some(temporary) = &put.temporary {
+            temporary.iter().try_for_each(|it| self.check_usable(group.team.as_ref(), &it.part.configuration))?;
             self.check_temporary(temporary, group.assigned.as_ref())?;
             group.temporary.clone_from(temporary);
         }
@@ -93,6 +107,7 @@ impl Fleet {
                 (kept.clone(), stored.variables.clone())
             }
             Assign::Version { configuration, version, rendered } => {
+                self.check_ingredients(group, configuration, rendered.as_deref())?;
                 let found = self.find_version(configuration, *version)?;
                 match rendered {
                     None => (found, Variables::new()),
@@ -100,7 +115,7 @@ impl Fleet {
                 }
             }
         };
-        let reference = reference.with_telemetry(telemetry);
+        let reference = reference.in_team(group.team.clone()).with_telemetry(telemetry);
         if group.assigned.as_ref() != Some(&reference) {
             self.put_release(cx, Release { reference: reference.clone(), variables })?;
         }
@@ -115,7 +130,7 @@ impl Fleet {
         revision: Option<u64>,
     ) -> Result<(), Rejection> {
         let group = self.group_at_revision(name, revision)?;
-        cx.audit("group.delete", name, Json::from(&group), Json::Null);
+        cx.audit_in(group.team.as_ref(), "group.delete", name, Json::from(&group), Json::Null);
         self.remove_group(cx, name);
         session.intents.entry(Arc::clone(name)).or_default();
         Ok(())
@@ -230,7 +245,13 @@ impl Fleet {
         {
             fields.insert("changed_variables", Json::Text(changed.join(", ")));
         }
-        cx.audit(action, &group.name, Json::or_null(self.group(&group.name).map(|old| &**old)), after);
+        cx.audit_in(
+            group.team.as_ref(),
+            action,
+            &group.name,
+            Json::or_null(self.group(&group.name).map(|old| &**old)),
+            after,
+        );
         self.put_group_record(cx, group);
     }
 
@@ -246,6 +267,8 @@ impl Fleet {
 fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Option<&Group>) -> Group {
     Group {
         name: Arc::clone(name),
+        team: None,
+        teams: Vec::new(),
         selector: selector.clone(),
         priority: 0,
         pace: Pace::SlowStart,

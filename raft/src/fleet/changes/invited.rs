@@ -90,6 +90,7 @@ fn starts_rollout(edit: &Edit) -> bool {
         Edit::CreateVersion(_)
             | Edit::PutGroup(PutGroup {
                 start: Some(_),
+                teams: None,
                 selector: None,
                 priority: None,
                 pace: None,

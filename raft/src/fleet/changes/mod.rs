@@ -14,6 +14,7 @@ mod roll_out;
 mod set_labels;
 pub(crate) mod stage_edits;
 mod steer;
+mod teams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,7 +63,11 @@ impl Command for Change {
 impl Fleet {
     /// Applies a change to this copy of the fleet `before`. After an error, the copy must be discarded.
     fn perform_change(&mut self, cx: &mut Context<'_>, change: &Change, before: &Self) -> Result<Changed, Rejection> {
-        let edits: Vec<&Edit> = before.staged_edits_of(change)?.into_iter().chain(&change.edits).collect();
+        let mut edits: Vec<&Edit> = before.staged_edits_of(change)?.into_iter().chain(&change.edits).collect();
+        // A team must not start or restart a rollout of another owner. Its agents enter a group without a team as if
+        // their labels had changed.
+        let is_foreign = |group: &Arc<Group>| cx.team.is_some() && group.team.as_ref() != cx.team;
+        edits.retain(|edit| !matches!(edit, Edit::Arrive(it) if before.group(&it.group).is_some_and(is_foreign)));
         if edits.len() > EDITS_MAX {
             return Err(limit_reached("edits in one change", EDITS_MAX));
         }
@@ -115,7 +120,7 @@ impl Fleet {
 
     /// Appends the audit record of an edit. A group appears as the whole change leaves it, with the rollout that it got.
     fn audit_edit(&mut self, cx: &mut Context<'_>, before: &Self, change: AuditedChange) {
-        let AuditedChange { action, target, before: old, mut after } = change;
+        let AuditedChange { team, action, target, before: old, mut after } = change;
         if let (Some(group), Json::Object(fields)) = (self.groups.get(&target), &mut after)
             && fields.contains_key("assignment")
             && let Json::Object(current) = Json::from(&**group)
@@ -124,7 +129,7 @@ impl Fleet {
             let started = group.rollout.filter(|id| before.rollout(*id).is_none());
             fields.extend(started.map(|id| ("rollout", Json::text(id))));
         }
-        cx.audit(action, &target, old, after);
+        cx.audit_in(team.as_ref(), action, &target, old, after);
         self.append_audit_record(cx);
     }
 
@@ -138,7 +143,7 @@ impl Fleet {
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
             Edit::PutSecret(put) => self.put_secret(cx, put),
-            Edit::DeleteSecret { name } => self.delete_secret(cx, name),
+            Edit::DeleteSecret { name, team } => self.delete_secret(cx, team.as_ref(), name),
             Edit::RenewSecret { group, secret } => self.renew_secret(cx, session, group, secret),
             Edit::PauseAll => {
                 self.pause_all(cx);

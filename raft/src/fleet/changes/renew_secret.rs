@@ -21,7 +21,8 @@ impl Fleet {
         secret: &Arc<str>,
     ) -> Result<(), Rejection> {
         let mut group = self.group_at_revision(name, None)?;
-        let value = self.secret(secret).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(secret)))?.value;
+        let value =
+            self.secret(group.team.as_ref(), secret).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(secret)))?.value;
         let key = self.meta.hash_key;
         let renew = |release: &ReleaseRef| release.clone().with_secret(secret, value, key);
         // If the assigned release is quarantined, the value goes into the one that agents run, unless that has no use for it.

@@ -70,7 +70,7 @@ pub enum Edit {
         /// The action.
         command: RolloutCommand,
     },
-    /// Pauses every rollout that can be paused.
+    /// Pauses every rollout that can be paused, or only those of the proposer's team.
     PauseAll,
     /// States that the other edits move agents into a group.
     Arrive(Arrival),
@@ -80,6 +80,8 @@ pub enum Edit {
     DeleteSecret {
         /// The secret.
         name: Arc<str>,
+        /// Its team; `None` for that of the proposer.
+        team: Option<Arc<str>>,
     },
     /// Assigns a group its release again, with the current value of a secret.
     RenewSecret {
@@ -97,6 +99,10 @@ pub struct PutGroup {
     pub name: Arc<str>,
     /// The expected revision; `Some(0)` if the group must not exist.
     pub revision: Option<u64>,
+    /// The team of a new group; `None` for that of the proposer. An existing group must have this team, if set.
+    pub team: Option<Arc<str>>,
+    /// All teams that a group without a team admits, sorted. At most [`crate::fleet::limits::GROUP_TEAMS_MAX`].
+    pub teams: Option<Vec<Arc<str>>>,
     /// Selects the members. A new group needs one.
     pub selector: Option<Selector>,
     /// The priority; 0 for a new group.

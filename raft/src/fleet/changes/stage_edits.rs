@@ -73,7 +73,7 @@ impl Change {
 
 impl Fleet {
     /// Returns the staged edits of a change, in order.
-    pub(super) fn staged_edits_of(&self, change: &Change) -> Result<Vec<&Edit>, Rejection> {
+    pub(in crate::fleet) fn staged_edits_of(&self, change: &Change) -> Result<Vec<&Edit>, Rejection> {
         let (id, parts) = change.staged.unwrap_or_default();
         let mut edits = Vec::new();
         for part in 0..parts {

@@ -77,7 +77,8 @@ impl Fleet {
     }
 
     pub(super) fn pause_all(&mut self, cx: &mut Context<'_>) {
-        let open: Vec<_> = self.open_rollouts().filter(|open| open.is_under_way()).cloned().collect();
+        let is_own = |open: &Rollout| cx.team.is_none() || open.to.team.as_ref() == cx.team;
+        let open: Vec<_> = self.open_rollouts().filter(|open| open.is_under_way() && is_own(open)).cloned().collect();
         for rollout in open {
             self.take_over(cx, rollout.id);
             if rollout.state == RolloutState::Running {
@@ -141,5 +142,5 @@ impl Fleet {
 
 fn audit_rollout(cx: &mut Context<'_>, action: &'static str, rollout: &Rollout) {
     let after = Json::object([("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))]);
-    cx.audit(action, &rollout.group, Json::Null, after);
+    cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);
 }

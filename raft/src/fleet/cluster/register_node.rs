@@ -69,7 +69,7 @@ impl Command for RegisterNode {
         cx.effect(Effect::NodeChanged { node: self.node });
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
-            fleet.record_event(cx, "cluster", ("node.up", &self.name), after);
+            fleet.record_event(cx, "cluster", None, ("node.up", &self.name), after);
         }
         Ok(Registration { epoch })
     }

@@ -101,7 +101,7 @@ impl Fleet {
             self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
-            self.record_event(cx, "cluster", ("node.down", &name), after);
+            self.record_event(cx, "cluster", None, ("node.down", &name), after);
         }
     }
 

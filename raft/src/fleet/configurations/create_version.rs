@@ -14,6 +14,7 @@ use crate::fleet::limits::{
     VERSIONS_MAX,
 };
 use crate::fleet::sizes::encoded_bytes;
+use crate::fleet::teams::check_same_team;
 use crate::fleet::{Fleet, limit_reached};
 use crate::ids::ConfigHash;
 use crate::outcome::{Rejection, StoredVersion};
@@ -25,6 +26,8 @@ use crate::records::{BodyMeta, Configuration, FileMeta, Synopsis, Version};
 pub struct CreateVersion {
     /// The configuration. It is created if it does not exist.
     pub configuration: Arc<str>,
+    /// The team of a new configuration; `None` for that of the proposer. An existing one must have this team, if set.
+    pub team: Option<Arc<str>>,
     /// The hash of all files.
     pub hash: ConfigHash,
     /// The files, sorted by name.
@@ -56,6 +59,9 @@ impl CreateVersion {
         }
         check_limits(self)?;
         let stored = fleet.configurations.get(&self.configuration).cloned();
+        if let Some(stored) = &stored {
+            check_same_team(&stored.name, stored.team.as_ref(), self.team.as_ref())?;
+        }
         if let Some(stored) = &stored
             && let Some(version) = newest_version(stored).filter(|v| v.hash == self.hash)
         {
@@ -70,7 +76,12 @@ impl CreateVersion {
             None if fleet.configurations.len() >= CONFIGURATIONS_MAX => {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
-            None => Configuration { name: Arc::clone(&self.configuration), versions: Vec::new(), newest: 0 },
+            None => Configuration {
+                name: Arc::clone(&self.configuration),
+                team: fleet.owner_of_new(cx, self.team.as_ref())?,
+                versions: Vec::new(),
+                newest: 0,
+            },
         };
         let number = next_number(&configuration)?;
         let version = Arc::new(Version {
@@ -85,7 +96,8 @@ impl CreateVersion {
         if encoded_bytes(&(&configuration.versions, &version)) > VERSION_LIST_BYTES_MAX {
             return Err(limit_reached("bytes of a version list", VERSION_LIST_BYTES_MAX));
         }
-        cx.audit("version.create", &format_args!("{}@{number}", configuration.name), Json::Null, Json::from(&*version));
+        let target = format!("{}@{number}", configuration.name);
+        cx.audit_in(configuration.team.as_ref(), "version.create", &target, Json::Null, Json::from(&*version));
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);

@@ -38,7 +38,7 @@ impl Command for DeleteConfiguration {
             ("newest", Json::from(stored.newest)),
             ("versions", Json::from(stored.versions.len() as u64)),
         ]);
-        cx.audit("configuration.delete", name, before, Json::Null);
+        cx.audit_in(stored.team.as_ref(), "configuration.delete", name, before, Json::Null);
         let mut count = 0_usize;
         for version in &stored.versions {
             // One more row is needed for the configuration itself.

@@ -47,7 +47,7 @@ impl Command for NoteVersionRead {
             // Only checks that the other version exists.
             hash_of(other)?;
         }
-        cx.audit("configuration.read_raw", name, Json::Null, details);
+        cx.audit_in(stored.team.as_ref(), "configuration.read_raw", name, Json::Null, details);
         Ok(())
     }
 }

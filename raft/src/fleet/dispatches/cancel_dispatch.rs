@@ -47,7 +47,7 @@ impl Fleet {
         if is_expanding || !queued.is_empty() {
             let before =
                 Json::object([("expanding", Json::from(is_expanding)), ("queued", Json::from(dispatch.counts.queued))]);
-            cx.audit("dispatch.cancel", &id, before, Json::Null);
+            cx.audit_in(dispatch.team.as_ref(), "dispatch.cancel", &id, before, Json::Null);
             self.change_progress(cx, id, |progress| {
                 progress.stopped.get_or_insert(StopReason::Cancelled);
             });

@@ -58,6 +58,7 @@ impl Command for CreateDispatch {
         };
         let dispatch = Dispatch {
             id,
+            team: cx.team.cloned(),
             action: self.action.clone(),
             target: self.target.clone(),
             requires: self.requires,

@@ -92,7 +92,7 @@ impl Fleet {
                 break;
             }
             step.cursor = Some(agent.uid);
-            let is_selected = selector.is_some_and(|selector| selector.matches(agent));
+            let is_selected = dispatch.may_reach(agent) && selector.is_some_and(|selector| selector.matches(agent));
             // An agent that changed its uid may already have a delivery after the cursor.
             if is_selected && self.delivery(dispatch.id, agent.uid).is_none() {
                 let is_capable = supports_action(agent, &dispatch.action, dispatch.requires);

@@ -18,7 +18,7 @@ use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason, Target,
+    AgentRecord, BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason, Target,
 };
 
 /// Advances a bulk action.
@@ -167,7 +167,8 @@ impl Fleet {
             if added == available {
                 return Ok(changed_deliveries(added, true));
             }
-            let state = match self.agent(*uid) {
+            let may_reach = |agent: &&Arc<AgentRecord>| self.dispatch(id).is_some_and(|it| it.may_reach(agent));
+            let state = match self.agent(*uid).filter(may_reach) {
                 Some(_) => DeliveryState::Held,
                 None => DeliveryState::Failed(DeliveryError::AgentForgotten),
             };

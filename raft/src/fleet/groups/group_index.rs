@@ -4,7 +4,7 @@
 //! the keys `(env, service)` and is indexed under the values `(prod, a)` and `(prod, b)`. An agent is looked up once
 //! for each combination of keys; a typical fleet has only a few combinations. The index only yields candidates, whose
 //! selectors are then evaluated. Selectors without an equality are indexed under the empty list of keys, so they are
-//! candidates for every agent.
+//! candidates for every agent. The group of a team also requires the label of that team.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use immutable_chunkmap::map::Map;
 
 use crate::fleet::CHUNK;
 use crate::fleet::agents::search::label_hash;
-use crate::records::{AgentRecord, Group};
+use crate::records::{AgentRecord, Group, TEAM_LABEL};
 use crate::selector::{self, Expr, Key, Test};
 
 /// The maximum number of index buckets per group. Conditions that would lead to more are not indexed.
@@ -44,9 +44,8 @@ impl GroupIndex {
 
     /// Returns the matching group that takes precedence.
     pub(in crate::fleet) fn find(&self, agent: &AgentRecord) -> Option<&Arc<Group>> {
-        let matching = self
-            .candidates(agent)
-            .filter_map(|candidates| candidates.iter().find(|(_, group)| group.selector.matches(agent)));
+        let matching =
+            self.candidates(agent).filter_map(|candidates| candidates.iter().find(|(_, group)| group.selects(agent)));
         matching.min_by_key(|(rank, _)| *rank).map(|(_, group)| group)
     }
 
@@ -65,7 +64,9 @@ impl GroupIndex {
         change: impl Fn(&mut BTreeMap<Rank, Arc<Group>>, Rank) -> Option<Arc<Group>>,
     ) {
         let rank = rank(group);
-        for required in alternatives(group.selector.expr()) {
+        let team_key = Key::Server(TEAM_LABEL.into());
+        for mut required in alternatives(group.selector.expr()) {
+            required.extend(group.team.as_deref().map(|team| (&team_key, team)));
             let keys: Vec<Key> = required.keys().copied().cloned().collect();
             let values_hash = required.into_values().fold(0, add_to_hash);
             let mut by_values = self.0.remove_cow(&keys).unwrap_or_default();

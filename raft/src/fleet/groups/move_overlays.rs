@@ -98,11 +98,12 @@ impl Fleet {
         // The revision changes, so that a request which was based on the old list does not bring the part back.
         let mut remaining = Group { revision: cx.index, ..Group::clone(stored) };
         remaining.temporary.retain(|it| it != part);
+        let team = remaining.team.clone();
         self.put_group_record(cx, remaining);
         let action = if failure.is_some() { "part.failed" } else { "part.expired" };
         let target = format!("{}@{} in {group}", part.part.configuration, part.part.version);
         let after = Json::object([("reason", Json::or_null(failure.as_ref()))]);
-        self.record_event(cx, ROLLOUT_ACTOR, (action, &target), after);
+        self.record_event(cx, ROLLOUT_ACTOR, team, (action, &target), after);
     }
 
     fn update_overlay(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {

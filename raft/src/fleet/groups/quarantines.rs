@@ -58,13 +58,14 @@ impl Fleet {
         }
     }
 
-    /// Gives a group the quarantines of another one, whose agents it takes.
+    /// Gives a group the quarantines of another one of its team, whose agents it takes.
     pub(in crate::fleet) fn inherit_quarantines(&mut self, cx: &mut Context<'_>, group: &Arc<str>, source: &str) {
         if mutants::is_active(Mutant::QuarantineLeftBehind) {
             return;
         }
         let inherited = self.quarantines(source).to_vec();
-        for quarantine in inherited {
+        let team = self.groups.get(group).and_then(|group| group.team.clone());
+        for quarantine in inherited.into_iter().filter(|it| it.release.team == team) {
             self.add_quarantine(cx, group, quarantine);
         }
     }

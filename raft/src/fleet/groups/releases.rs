@@ -39,6 +39,12 @@ impl Fleet {
         self.releases.values().find(|release| release.reference.hash == hash && self.has_files(release))
     }
 
+    /// Returns a release in which the stored files `template` are rendered to the files `hash`. Visits every release.
+    pub fn rendering(&self, template: ConfigHash, hash: ConfigHash) -> Option<&Arc<Release>> {
+        let mut releases = self.releases.values();
+        releases.find(|it| (it.reference.template, it.reference.hash) == (template, hash) && self.has_files(it))
+    }
+
     fn has_files(&self, release: &Release) -> bool {
         release.reference.versions().all(|(.., template)| self.body(&template).is_some_and(|body| body.references > 0))
     }
@@ -87,7 +93,10 @@ impl Fleet {
         let mut groups = self.groups.values();
         let running = groups.find(|it| it.assigned.iter().chain(&it.settled).any(is_version) || is_temporary(it));
         running.map(|group| &group.name).or_else(|| {
-            let open = self.open_rollouts().find(|open| {
+            // Another team may have equal files under its own name.
+            let owner = self.configuration(&version.configuration).and_then(|stored| stored.team.as_ref());
+            let mut candidates = self.open_rollouts().filter(|open| owner.is_none() || open.to.team.as_ref() == owner);
+            let open = candidates.find(|open| {
                 let ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id));
                 let mut files = ways_back.flat_map(|it| it.reference.versions());
                 open.from.iter().any(is_version) || files.any(|(.., template)| template == version.template)

@@ -58,17 +58,17 @@ impl Fleet {
 
     /// Returns the rollout that is responsible for a trial: the one that made the offer, or the latest that continues it.
     pub fn rollout_of(&self, trial: &Trial) -> Option<&Arc<Rollout>> {
-        let maker = self.rollout(trial.rollout?)?;
+        let maker = self.rollouts.follow(&trial.rollout?)?;
         if maker.state != RolloutState::Replaced {
             return Some(maker);
         }
-        let latest = self.rollout(maker.continues)?.continued_by.and_then(|id| self.rollout(id));
+        let latest = self.rollouts.follow(&maker.continues)?.continued_by.and_then(|id| self.rollouts.follow(&id));
         latest.filter(|latest| latest.has_made(trial)).or(Some(maker))
     }
 
     /// Returns the open rollout of a group.
     pub fn open_rollout(&self, group: &str) -> Option<&Arc<Rollout>> {
-        self.rollouts.get(self.derived.open_rollouts.get(group)?)
+        self.rollouts.follow(self.derived.open_rollouts.get(group)?)
     }
 
     /// The open rollouts of all groups, sorted by name.
@@ -144,21 +144,22 @@ impl Fleet {
         let Rollout { to, group, .. } = rollout;
         let target = format!("{}@{} to {group}", to.configuration, to.version);
         let after = Json::object([detail, ("rollout", Json::text(rollout.id))]);
-        self.record_event(cx, ROLLOUT_ACTOR, (action, &target), after);
+        self.record_event(cx, ROLLOUT_ACTOR, to.team.clone(), (action, &target), after);
     }
 
-    /// Appends an audit record for an event that no operator caused.
+    /// Appends an audit record for an event that no operator caused, and that `team` sees.
     ///
     /// The entry must have room for [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn record_event(
         &mut self,
         cx: &mut Context<'_>,
         actor: &str,
+        team: Option<Arc<str>>,
         (action, target): (&'static str, &str),
         after: Json,
     ) {
         let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
-        let change = AuditedChange { action, target: target[..end].into(), before: Json::Null, after };
+        let change = AuditedChange { team, action, target: target[..end].into(), before: Json::Null, after };
         self.append_to_audit_chain(cx, actor.into(), "".into(), change);
     }
 }

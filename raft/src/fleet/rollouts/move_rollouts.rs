@@ -206,7 +206,8 @@ impl Fleet {
             return;
         };
         let after = Json::object([("group", Json::from(&group)), ("reason", Json::Text(reason))]);
-        let change = AuditedChange { action: "group.quarantine", target: Arc::clone(&group.name), before, after };
+        let (team, target) = (group.team.clone(), Arc::clone(&group.name));
+        let change = AuditedChange { team, action: "group.quarantine", target, before, after };
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
         self.add_quarantine(cx, &group.name, quarantine);
         self.put_group_record(cx, group);

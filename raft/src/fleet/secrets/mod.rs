@@ -13,12 +13,12 @@ use crate::ids::ValueId;
 use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Secret, SecretValue};
 
 impl Fleet {
-    /// Returns a secret.
-    pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
-        self.secrets.get(name)
+    /// Returns a secret of a team, or one without a team.
+    pub fn secret(&self, team: Option<&Arc<str>>, name: &str) -> Option<&Arc<Secret>> {
+        self.secrets.get(&Secret::key(team, name)).filter(|secret| secret.team.as_ref() == team)
     }
 
-    /// Iterates over the secrets whose names sort after `after`, or over all.
+    /// Iterates over the secrets whose [keys](Secret::key) sort after `after`, or over all.
     pub fn secrets(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Secret>> + use<'_> {
         self.secrets.after(after.map(Arc::from))
     }
@@ -68,10 +68,15 @@ impl Fleet {
         given.flat_map(|release| release.reference.secret_values())
     }
 
-    /// Iterates over the groups whose assigned or settled release refers to a secret. Visits every group.
-    pub fn groups_using<'a>(&'a self, secret: &'a str) -> impl Iterator<Item = &'a Arc<Group>> {
+    /// Iterates over the groups whose assigned or settled release refers to a team's secret. Visits every group.
+    pub fn groups_using<'a>(
+        &'a self,
+        team: Option<&'a Arc<str>>,
+        secret: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<Group>> {
         self.groups
             .values()
+            .filter(move |group| group.team.as_ref() == team)
             .filter(|group| group.assigned.iter().chain(&group.settled).any(|it| it.uses_secret(secret)))
     }
 

@@ -7,6 +7,7 @@ use std::marker::PhantomData;
 use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
+use super::audiences::{Audience, HasAudience};
 use super::{Row, RowKey};
 use crate::fleet::{Context, Lookup, changed_keys};
 
@@ -38,35 +39,61 @@ pub(super) trait Container<R: Record> {
 
     /// Adds a record from the store. Returns `true` if the container already had a record with this key.
     fn load(&mut self, key: R::Key, record: Arc<R>) -> bool;
+
+    /// Hides the records that a team does not see, or shows all again.
+    fn set_lens(&mut self, _lens: Option<&Arc<Lens>>) {}
+}
+
+/// The team to which the tables of a fleet are narrowed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Lens {
+    pub(super) team: Arc<str>,
 }
 
 /// Records in memory, sorted by key. Each part of the key is also a field of the record, with the same name.
+///
+/// With a lens, reading finds only the records whose audience includes the lens's team.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::fleet) struct Table<R: Record>(Lookup<R::Key, Arc<R>>);
+pub(in crate::fleet) struct Table<R: Record>(Lookup<R::Key, Arc<R>>, Option<Arc<Lens>>);
 
 /// A [`Table`] whose records do not contain their keys.
 pub(super) type Keyless<R> = Table<R>;
 
 impl<R: Record> Default for Table<R> {
     fn default() -> Self {
-        Self(Lookup::default())
+        Self(Lookup::default(), None)
     }
 }
 
-impl<R: Record> Table<R> {
+impl<R: Record + HasAudience> Table<R> {
+    /// Returns the team of the lens.
+    pub(in crate::fleet) fn scope(&self) -> Option<&Arc<str>> {
+        self.1.as_ref().map(|lens| &lens.team)
+    }
+
+    fn shows(&self, record: &R) -> bool {
+        self.scope().is_none_or(|team| record.audience().includes(team))
+    }
+
     pub(in crate::fleet) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&Arc<R>>
     where
         R::Key: Borrow<Q>,
     {
-        self.0.get(key)
+        self.0.get(key).filter(|record| self.shows(record))
     }
 
+    /// Like [`Self::get`], but also finds a record without a team. The key must come from a record that is shown.
+    pub(in crate::fleet) fn follow(&self, key: &R::Key) -> Option<&Arc<R>> {
+        self.0.get(key).filter(|record| self.shows(record) || record.audience() == Audience::NoTeam)
+    }
+
+    /// Returns the number of all records, also of hidden ones, because limits apply to the whole cluster.
     pub(in crate::fleet) fn len(&self) -> usize {
         self.0.len()
     }
 
     pub(in crate::fleet) fn iter(&self) -> impl DoubleEndedIterator<Item = (&R::Key, &Arc<R>)> {
-        (&self.0).into_iter()
+        (&self.0).into_iter().filter(|(_, record)| self.shows(record))
     }
 
     pub(in crate::fleet) fn values(&self) -> impl DoubleEndedIterator<Item = &Arc<R>> {
@@ -79,7 +106,7 @@ impl<R: Record> Table<R> {
         from: Bound<R::Key>,
         to: Bound<R::Key>,
     ) -> impl DoubleEndedIterator<Item = &Arc<R>> {
-        self.0.range::<R::Key, _>((from, to)).map(|(_, record)| record)
+        self.0.range::<R::Key, _>((from, to)).map(|(_, record)| record).filter(|record| self.shows(record))
     }
 
     /// Iterates over the records whose keys are greater than `key`, or over all records.
@@ -94,7 +121,11 @@ impl<R: Record> Table<R> {
 
     /// Returns the sorted keys whose records were added, removed or replaced since `old`.
     pub(in crate::fleet) fn changed_since(&self, old: &Self) -> Vec<R::Key> {
-        changed_keys(&old.0, &self.0)
+        let mut keys = changed_keys(&old.0, &self.0);
+        if self.scope().is_some() {
+            keys.retain(|key| old.get(key).or(self.get(key)).is_some());
+        }
+        keys
     }
 
     /// Stores a record, and returns the one that it replaces.
@@ -134,17 +165,21 @@ impl<R: Record> Table<R> {
     }
 }
 
-impl<R: Record> Container<R> for Table<R> {
+impl<R: Record + HasAudience> Container<R> for Table<R> {
     fn row(&self, key: &R::Key) -> Option<Row> {
-        self.0.get(key).cloned().map(R::row)
+        self.get(key).cloned().map(R::row)
     }
 
     fn rows(&self) -> Rows<'_> {
-        Box::new((&self.0).into_iter().map(|(key, record)| (R::row_key(key.clone()), R::row(Arc::clone(record)))))
+        Box::new(self.iter().map(|(key, record)| (R::row_key(key.clone()), R::row(Arc::clone(record)))))
     }
 
     fn load(&mut self, key: R::Key, record: Arc<R>) -> bool {
         self.0.insert_cow(key, record).is_some()
+    }
+
+    fn set_lens(&mut self, lens: Option<&Arc<Lens>>) {
+        self.1 = lens.cloned();
     }
 }
 

@@ -113,6 +113,12 @@ macro_rules! tables {
                 [$(self.$field.rows()),+].into_iter().flatten()
             }
 
+            /// Makes every table show only what a team sees, or everything.
+            pub(super) fn set_scope(&mut self, team: Option<Arc<str>>) {
+                let lens = team.map(|team| Arc::new(containers::Lens { team }));
+                $(self.$field.set_lens(lens.as_ref());)+
+            }
+
             /// Adds a stored row without updating the indices. Returns whether the fleet already had the row, or
             /// `None` if key and value are of different kinds.
             pub(super) fn load_row(&mut self, key: RowKey, row: Row) -> Option<bool> {

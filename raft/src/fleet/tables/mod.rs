@@ -2,7 +2,9 @@
 //!
 //! To add a table, define its record in [`crate::records`] and append a line to the list. The fleet then has a field
 //! of that name, whose rows are written, loaded, sent in snapshots, saved in backups and included in the digest.
+//! A table with keys also needs a line in `audiences`, which says which teams see its records.
 
+mod audiences;
 mod containers;
 mod declare;
 mod key;
@@ -83,12 +85,14 @@ declare::tables! {
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
     /// The stream of an agent's own log. It may have ended.
     32 log_streams: Table<LogStream> as LogStream(agent: InstanceUid), parts: 1, on_restore: clear;
-    /// A secret.
-    33 secrets: Table<Secret> as Secret(name: Arc<str>), parts: 1, user_data: "secrets";
+    /// A secret, under [`Secret::key`].
+    33 secrets: Keyless<Secret> as Secret(key: Arc<str>), parts: 1, user_data: "secrets";
     /// An encrypted value of a secret.
     34 secret_values: Table<SecretValue> as SecretValue(id: ValueId), parts: 6;
     /// The encrypted keys of the values.
     35 keyring: Single<Keyring> as Keyring, parts: 7;
+    /// A team.
+    36 teams: Table<Team> as Team(name: Arc<str>), parts: 1, user_data: "teams";
 }
 
 /// Describes the rows of one table.

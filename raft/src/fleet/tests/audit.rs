@@ -60,6 +60,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
         after: group_json(6, 2).into(),
         previous: created.hash,
         hash: [0; 32],
+        team: None,
     };
     expected.hash = expected.digest();
     assert_eq!(*changed, expected);
@@ -108,6 +109,7 @@ fn the_digest_of_a_record_never_changes() {
         after: "null".into(),
         previous: [7; 32],
         hash: [0; 32],
+        team: None,
     };
     let digest = crate::ids::BodyHash(record.digest());
     assert_eq!(digest.to_string(), "0e6e44814a471e4469fdfd05bf9c9c49072feb4f2c75f4c449094206cf7a175c");
@@ -158,6 +160,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         expires_at: Some(DeadlineTime::from_ms(2)),
         expires_at_wall: None,
         created_by: None,
+        team: None,
     };
     let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;

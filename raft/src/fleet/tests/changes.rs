@@ -12,6 +12,7 @@ mod records;
 mod restore;
 mod revert;
 mod steps;
+mod teams;
 mod telemetry;
 mod trials;
 mod variables;

@@ -146,6 +146,7 @@ fn configurations() -> impl Strategy<Value = Proposal> {
                     synopsis: Synopsis::default(),
                     comment,
                     after,
+                    team: None,
                 })
             }
         ),
@@ -219,7 +220,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None },
             })
         ),
     ]
@@ -259,7 +260,7 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {

@@ -129,6 +129,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
             synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
+            team: None,
         })
     };
     assert_eq!(log.outcome(create(1)), Outcome::Rejected(Rejection::BodyIncomplete(hash(1))));

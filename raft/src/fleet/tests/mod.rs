@@ -158,6 +158,7 @@ impl Log {
             synopsis: Synopsis::default(),
             comment: "".into(),
             after: None,
+            team: None,
         }));
         match outcome {
             Outcome::Version { version, .. } => version.number,
@@ -204,7 +205,7 @@ fn stamped(fleet_time: FleetTime, idempotency: Option<Idempotency>, proposal: Pr
     Entry {
         fleet_time,
         wall_time: WallTime::from_ms(1_000_000) + fleet_time.as_ms(),
-        origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency },
+        origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency, team: None },
         proposal,
     }
 }

@@ -65,6 +65,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             synopsis: Synopsis::default(),
             comment: text.clone(),
             after: None,
+            team: None,
         }));
         proposals.push(Proposal::from(Edit::PutGroup(PutGroup {
             name: text.clone(),
@@ -83,8 +84,8 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 6] =
-    ["ByOperator", "ChangeRegion", "NextFeature", "NoteBackup", "NoteSilence", "StreamLogs"];
+const UNCOUNTED_KINDS: [&str; 8] =
+    ["ByOperator", "ChangeRegion", "DeleteTeam", "NextFeature", "NoteBackup", "NoteSilence", "PutTeam", "StreamLogs"];
 
 /// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
 const AUDITED_SYSTEM_KINDS: &[&str] = &[

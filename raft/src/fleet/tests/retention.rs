@@ -185,6 +185,7 @@ fn create_large_version(log: &mut Log, name: &str, n: u16, parts: u16) {
         synopsis: Synopsis::default(),
         comment: "".into(),
         after: None,
+        team: None,
     }));
     assert!(matches!(outcome, Outcome::Version { created: true, .. }), "{outcome:?}");
 }
@@ -304,6 +305,7 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
             synopsis: Synopsis::default(),
             comment: "".into(),
             after: Some(newest),
+            team: None,
         }))
     };
     let refused = |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });

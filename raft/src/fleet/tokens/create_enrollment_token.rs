@@ -15,12 +15,12 @@ use crate::fleet::limits::{
 use crate::fleet::{Fleet, limit_reached};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::EnrollmentToken;
+use crate::records::{EnrollmentToken, TEAM_LABEL};
 
 /// Creates an enrollment token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateEnrollmentToken {
-    /// The token. `apply` sets its creator.
+    /// The token. `apply` sets its creator. If its labels name no team, it gets that of the creator.
     pub token: EnrollmentToken,
 }
 
@@ -30,7 +30,12 @@ impl Command for CreateEnrollmentToken {
     type Output = Arc<EnrollmentToken>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<EnrollmentToken>, Rejection> {
-        let token = &self.token;
+        let mut token = EnrollmentToken { created_by: Arc::clone(cx.actor), ..self.token.clone() };
+        if let Some(team) = fleet.owner_of_new(cx, token.team())? {
+            token.labels.retain(|(key, _)| **key != *TEAM_LABEL);
+            token.labels.push((TEAM_LABEL.into(), team));
+            token.labels.sort();
+        }
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         for (key, value) in &token.labels {
@@ -48,9 +53,8 @@ impl Command for CreateEnrollmentToken {
         if fleet.enrollment_tokens.len() >= ENROLLMENT_TOKENS_MAX {
             return Err(limit_reached("enrollment tokens", ENROLLMENT_TOKENS_MAX));
         }
-        let token = EnrollmentToken { created_by: Arc::clone(cx.actor), ..token.clone() };
         let after = Json::from(&token);
-        cx.audit("enrollment_token.create", &token.id, Json::Null, after);
+        cx.audit_in(token.team(), "enrollment_token.create", &token.id, Json::Null, after);
         fleet.put_enrollment_token(cx, token.clone());
         Ok(Arc::new(token))
     }

@@ -18,7 +18,7 @@ use crate::records::Token;
 /// Creates a token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
-    /// The token.
+    /// The token. `apply` sets its creator. If it has no team, it gets that of the creator.
     pub token: Token,
 }
 
@@ -28,7 +28,8 @@ impl Command for CreateToken {
     type Output = Arc<Token>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<Token>, Rejection> {
-        let token = Token { created_by: Some(Arc::clone(cx.actor)), ..self.token.clone() };
+        let team = fleet.owner_of_new(cx, self.token.team.as_ref())?;
+        let token = Token { team, created_by: Some(Arc::clone(cx.actor)), ..self.token.clone() };
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         if fleet.tokens.get(&token.id).is_some() {
@@ -37,7 +38,7 @@ impl Command for CreateToken {
         if fleet.tokens.len() >= TOKENS_MAX {
             return Err(limit_reached("tokens", TOKENS_MAX));
         }
-        cx.audit("token.create", &token.id, Json::Null, Json::from(&token));
+        cx.audit_in(token.team.as_ref(), "token.create", &token.id, Json::Null, Json::from(&token));
         fleet.put_token_record(cx, token.clone());
         Ok(Arc::new(token))
     }

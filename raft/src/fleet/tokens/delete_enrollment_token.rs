@@ -27,7 +27,7 @@ impl Command for DeleteEnrollmentToken {
         let token = fleet.enrollment_token(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
-        cx.audit("enrollment_token.delete", id, before, Json::Null);
+        cx.audit_in(token.team(), "enrollment_token.delete", id, before, Json::Null);
         fleet.remove_enrollment_token(cx, id);
         Ok(())
     }

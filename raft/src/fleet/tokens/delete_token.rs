@@ -25,8 +25,8 @@ impl Command for DeleteToken {
     const LEVEL: u16 = 1;
     type Output = ();
 
-    /// Revokes an API token. An admin token can only be revoked if another admin token is valid for at least as long,
-    /// so that administrators cannot lock themselves out.
+    /// Revokes an API token. An admin token without a team can only be revoked if another one is valid for at least as
+    /// long, so that administrators cannot lock themselves out.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let id = &self.id;
         let token = fleet.tokens.get(id).cloned();
@@ -36,11 +36,12 @@ impl Command for DeleteToken {
             (Some(_), None) => false,
             (Some(other), Some(own)) => other >= own && cx.deadline_time < other,
         };
-        let is_replacement = |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
-        if token.role == Role::Admin && !fleet.tokens().any(|other| is_replacement(other)) {
+        let rules_cluster = |token: &Token| token.role == Role::Admin && token.team.is_none();
+        let is_replacement = |other: &Token| rules_cluster(other) && other.id != *id && outlasts(other);
+        if rules_cluster(&token) && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
-        cx.audit("token.delete", id, Json::from(&*token), Json::Null);
+        cx.audit_in(token.team.as_ref(), "token.delete", id, Json::from(&*token), Json::Null);
         fleet.remove_token(cx, &token);
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::fleet::retention::never_configured;
 use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
-use crate::records::{Enrollment, EnrollmentToken};
+use crate::records::{Enrollment, EnrollmentToken, team_in};
 
 /// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.
@@ -61,7 +61,7 @@ impl Fleet {
             return EnrollmentCheck::Enrolled;
         }
         let is_bound = existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
-        if is_bound && !is_same_token {
+        if is_bound && !is_same_token || self.would_change_team(agent, token) {
             return refused(EnrollmentRefusal::Foreign);
         }
         if !has_record && self.agent_records_len() >= limits.agents as usize {
@@ -89,6 +89,16 @@ impl Fleet {
             return refused(EnrollmentRefusal::AgentLimit);
         }
         EnrollmentCheck::Eligible
+    }
+
+    /// Returns `true` if enrolling would move a known agent into or out of a team. A team could otherwise take any agent
+    /// without a valid token, and read its reports, by claiming its uid.
+    fn would_change_team(&self, uid: InstanceUid, token: &EnrollmentToken) -> bool {
+        self.agent(uid).is_some_and(|agent| {
+            let of_old_token = self.enrollments.get(&uid).and_then(|old| team_in(&old.labels));
+            let kept = agent.team().filter(|team| Some(*team) != of_old_token);
+            token.team().or(kept) != agent.team()
+        })
     }
 
     /// The number of agents that are enrolled with a token and were not removed. `agents.max_per_token` limits it.

@@ -46,6 +46,8 @@ pub struct Caller {
     pub token: Arc<str>,
     /// The token's role.
     pub role: Role,
+    /// The team to which the role is confined; `None` for the whole cluster.
+    pub team: Option<Arc<str>>,
     /// How the caller was authenticated.
     pub(crate) credential: Credential,
 }
@@ -72,7 +74,13 @@ pub(crate) enum Credential {
 
 impl From<&Token> for Caller {
     fn from(token: &Token) -> Caller {
-        Caller { actor: token.name.clone(), token: token.id.clone(), role: token.role, credential: Credential::Token }
+        Caller {
+            actor: token.name.clone(),
+            token: token.id.clone(),
+            role: token.role,
+            team: token.team.clone(),
+            credential: Credential::Token,
+        }
     }
 }
 
@@ -95,6 +103,7 @@ impl Caller {
 /// # Errors
 /// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
+    let api = api.whole();
     if request.extensions().get::<RegionKey>().is_some() {
         return grant::identify(api, request);
     }

@@ -64,7 +64,7 @@ impl SessionScope {
     ) -> Result<u64, ProposeError> {
         let token = &author.token;
         if self == SessionScope::Node {
-            let (fleet, now) = (api.backend.view().fleet, self.now(api));
+            let (fleet, now) = (api.whole().backend.view().fleet, self.now(api));
             let mut by_token = api.local_sessions.lock();
             by_token.retain(|hash, _| fleet.token(hash).is_some());
             let sessions = by_token.entry(token.hash).or_default();
@@ -78,6 +78,7 @@ impl SessionScope {
         }
         let origin = Origin {
             actor: token.name.clone(),
+            team: token.team.clone(),
             request_id: format!("{}{TOKEN_SEPARATOR}{}", author.request_id.0, token.id).into(),
             idempotency: None,
         };

@@ -43,8 +43,13 @@ const EVENT_ACTIONS: [(&str, &str); 11] = [
     ("rollout.succeeded", "rollout.succeeded"),
 ];
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "activity", text: "Operator changes and fleet events.", routes: &[routes], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "activity",
+    text: "Operator changes and fleet events.",
+    team_routes: &[routes],
+    routes: &[],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![

@@ -10,7 +10,7 @@ use ampora_raft::fleet::limits::{
 };
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{Edit, SetLabels};
-use ampora_raft::records::Role;
+use ampora_raft::records::{Role, TEAM_LABEL};
 use ampora_rest::agents::{Agent, LabelsQuery, ServerLabels};
 use ampora_rest::changes::ChangeQuery;
 use ampora_view::redact;
@@ -52,13 +52,16 @@ async fn set_labels(
     uid: &str,
     query: LabelsQuery,
     write: &WriteRequest,
-    labels: BTreeMap<Arc<str>, Arc<str>>,
+    mut labels: BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<Json<Agent>, Problem> {
     let uid = parse_uid(uid)?;
     if write.caller.role == Role::Viewer {
         refuse_guesses(&labels)?;
     }
     protect_token_labels(&api.backend.view(), uid, &labels)?;
+    if write.caller.role < Role::Admin {
+        keep_team(&api.backend.view(), uid, &mut labels)?;
+    }
     let edit = Edit::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
     let query = ChangeQuery { dry_run: query.dry_run, max_affected: query.max_affected, ..ChangeQuery::default() };
     let request = ChangeRequest::new(vec![edit], &query)?;
@@ -71,6 +74,17 @@ async fn set_labels(
         },
         Ran::Made(made) => Agent { effect: Some(made.effect), ..agent_response(api, &api.backend.view(), uid)? },
     }))
+}
+
+/// Refuses another team than the agent has. The same one is left out, so that the request cannot undo a concurrent move.
+fn keep_team(view: &View, uid: InstanceUid, labels: &mut BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
+    match labels.remove(TEAM_LABEL).zip(view.fleet.agent(uid)) {
+        Some((team, agent)) if agent.team() != Some(&team) => {
+            let detail = "only an administrator can change the team of an agent";
+            Err(Problem::at(Code::Forbidden, label_pointer(TEAM_LABEL), detail))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Refuses labels that a viewer would read in redacted form. A dry run would tell whether a selector has their values.

@@ -55,7 +55,8 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "agents",
     text: "Agents, their reports and their configuration state.",
-    routes: &[routes, super::flow::routes, super::summary::routes, super::events::routes],
+    team_routes: &[routes, super::flow::routes, super::summary::routes, super::events::routes],
+    routes: &[],
     parameters: &[PathParameter {
         place: "{uid}",
         text: "The instance uid of an agent.",

@@ -28,8 +28,13 @@ const RECORDS_PER_READ: u64 = 256;
 /// Maximum number of records scanned per page. The next page continues the scan.
 const SCANNED_MAX: u64 = 10_000;
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "audit", text: "The hash-chained record of changes.", routes: &[routes], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "audit",
+    text: "The hash-chained record of changes.",
+    team_routes: &[routes],
+    routes: &[chain_routes],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![
@@ -40,6 +45,11 @@ fn routes() -> Vec<Route> {
                  regardless of the filter.",
             )
             .returns(200, "A page of results"),
+    ]
+}
+
+fn chain_routes() -> Vec<Route> {
+    vec![
         Route::new(VERIFY_AUDIT, ADMIN, verify::verify)
             .description("Checks at most 20000 records. Pass `continue` to check the next ones.")
             .returns(200, "The result of the check"),
@@ -110,6 +120,8 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
         items.push(match row {
             Ok(Some(record)) if filter.matches(&record) => record::describe(&record),
             Ok(Some(_)) => return ScanStep::Skip,
+            // The record belongs to others.
+            Ok(None) if api.team().is_some() => return ScanStep::Skip,
             // Retention removed the record during the scan.
             Ok(None) if seq < api.backend.view().fleet.audit().first => return ScanStep::Skip,
             Ok(None) => record::damaged(seq, "the record is missing"),

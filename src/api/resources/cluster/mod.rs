@@ -37,6 +37,7 @@ use crate::resources::agents::AgentPresenter;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
     text: "Membership, leadership and snapshots.",
+    team_routes: &[],
     routes: &[
         routes,
         join::routes,

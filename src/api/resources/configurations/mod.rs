@@ -25,7 +25,7 @@ use ampora_collector::files::holds_for_part;
 use ampora_collector::variables;
 use ampora_live::index::AgentIndex;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{ConfigHash, ReleaseId};
+use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
 use ampora_raft::records::{Configuration, Release, Role, Version};
@@ -171,9 +171,7 @@ fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Opti
         let detail = "the hash must have 64 hexadecimal digits";
         Problem::at(Code::InvalidParameter, "/query/hash", detail)
     })?;
-    let view = api.backend.view();
-    let ids = [false, true].map(|telemetry| ReleaseId::of(version.hash, ConfigHash(hash), telemetry));
-    Ok(ids.into_iter().find_map(|id| view.fleet.release(id)).map(|release| (**release).clone()))
+    Ok(api.backend.view().fleet.rendering(version.hash, ConfigHash(hash)).map(|release| (**release).clone()))
 }
 
 /// Looks up a version by its number or as `newest`. `pointer` is the location of `text` in the request.
@@ -219,7 +217,7 @@ async fn create(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let name = validate_name(&name, "/path/name")?;
-    let Upload { files, comment, allow_empty } = upload::parse_upload(&write, query)?;
+    let (Upload { files, comment, allow_empty }, team) = upload::parse_upload(&write, query)?;
     let mut findings = validate_files(&files, allow_empty).await?;
     if is_merged(&api.backend.view().fleet, &name) {
         findings.retain(holds_for_part);
@@ -232,6 +230,7 @@ async fn create(
     stage_files(&api, &write, hash, &files).await?;
     let version = CreateVersion {
         configuration: Arc::clone(&name),
+        team,
         hash,
         files: file_metadata(&files),
         synopsis: synopsis(&files).await?,

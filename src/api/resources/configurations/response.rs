@@ -30,6 +30,7 @@ pub(crate) fn configuration_summary(
         newest: configuration.newest,
         updated_at: newest.map(|version| rfc3339(version.created_at)),
         updated_by: newest.map(|version| version.created_by.clone()),
+        team: configuration.team.clone(),
         used_by,
         versions_count: configuration.versions.len(),
     }
@@ -42,7 +43,7 @@ pub(super) fn configuration_body(
     r#continue: Option<String>,
     applied_index: u64,
 ) -> rest::Configuration {
-    let ConfigurationSummary { hash, name, newest, updated_at, updated_by, versions_count, .. } =
+    let ConfigurationSummary { hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
         configuration_summary(configuration, Vec::new());
     rest::Configuration {
         applied_index,
@@ -50,6 +51,7 @@ pub(super) fn configuration_body(
         hash,
         name,
         newest,
+        team,
         updated_at,
         updated_by,
         versions,

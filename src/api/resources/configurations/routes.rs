@@ -19,7 +19,8 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "configurations",
     text: "Named containers of immutable versions.",
-    routes: &[routes, crate::resources::apply::routes],
+    team_routes: &[routes, crate::resources::apply::routes],
+    routes: &[],
     parameters: &[
         PathParameter::NAME,
         PathParameter {
@@ -113,5 +114,11 @@ fn describe_upload(route: Route) -> Route {
         .response_header("ETag", ETAG_DESCRIPTION)
         .header("If-Match")
         .header("If-None-Match")
-        .errors(&[Code::PreconditionFailed, Code::BodyIncomplete, Code::EmptyConfiguration, Code::InvalidYaml])
+        .errors(&[
+            Code::PreconditionFailed,
+            Code::BodyIncomplete,
+            Code::EmptyConfiguration,
+            Code::InvalidYaml,
+            Code::NameTaken,
+        ])
 }

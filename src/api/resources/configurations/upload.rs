@@ -1,5 +1,7 @@
 //! Parses uploads, which are either raw YAML or JSON with a list of files.
 
+use std::sync::Arc;
+
 use ampora_changes::versions::{Upload, collect_files, decode_files};
 use ampora_proto::config::{File, Files};
 use ampora_rest::checks::{CheckScope, ConfigurationDraft};
@@ -11,19 +13,20 @@ use crate::http::problem::{Code, Problem};
 /// Accepted media types of raw YAML. All are stored and offered to agents as `text/yaml`.
 const YAML_MEDIA_TYPES: [&str; 4] = ["text/yaml", "application/yaml", "application/x-yaml", "text/x-yaml"];
 
-/// Parses the content of a new version. Query parameters take precedence over the body.
+/// Parses the content of a new version, and the team that the request names. Query parameters take precedence over the body.
 ///
 /// # Errors
 ///
 /// Returns 415 for another content type, and another 4xx status for invalid content.
-pub(super) fn parse_upload(write: &WriteRequest, query: UploadQuery) -> Result<Upload, Problem> {
-    let (files, comment, allow_empty) = if write.media_type() == "application/json" {
+pub(super) fn parse_upload(write: &WriteRequest, query: UploadQuery) -> Result<(Upload, Option<Arc<str>>), Problem> {
+    let (files, comment, allow_empty, team) = if write.media_type() == "application/json" {
         let form: NewVersion = write.json()?;
-        (decode_files(form.files)?, form.comment, form.allow_empty)
+        (decode_files(form.files)?, form.comment, form.allow_empty, form.team)
     } else {
-        (yaml_files(write)?, String::new(), false)
+        (yaml_files(write)?, String::new(), false, None)
     };
-    Ok(Upload::new(files, query.comment.unwrap_or(comment), query.allow_empty.unwrap_or(allow_empty))?)
+    let upload = Upload::new(files, query.comment.unwrap_or(comment), query.allow_empty.unwrap_or(allow_empty))?;
+    Ok((upload, query.team.or(team)))
 }
 
 /// Like [`parse_upload`], for files that are only checked.

@@ -42,7 +42,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "dispatches",
     text: "Instructions to agents and their deliveries.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
 };
 

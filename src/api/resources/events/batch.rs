@@ -53,7 +53,7 @@ impl Observation {
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         let [own_raft_state, other_raft_state] =
             [self, other].map(|state| (state.leadership(), &state.status.voters, &state.status.learners));
-        Arc::ptr_eq(&self.index, &other.index)
+        self.index.is_same_state(&other.index)
             && own_raft_state == other_raft_state
             && !summary::differ(&self.summary, &other.summary)
     }
@@ -83,7 +83,9 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
     let mut builder = BatchBuilder { old, new, events: Vec::new(), unreported: changed_subjects.unwrap_or_default() };
     // Tracks whether the batch has changes that no log entry caused, such as an agent becoming stale.
     let mut has_unlogged_changes = from.index == id.index;
-    builder.add_cluster_events();
+    if api.team().is_none() {
+        builder.add_cluster_events();
+    }
     has_unlogged_changes |= !builder.events.is_empty();
     builder.add_configuration_events();
     builder.add_group_events();
@@ -111,7 +113,8 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
         id,
         wall_time: new.now.wall_time,
         has_unlogged_changes: has_unlogged_changes && !builder.events.is_empty(),
-        may_omit_changes: !is_journal_complete || !builder.unreported.keys().all(is_unlisted_agent),
+        may_omit_changes: !is_journal_complete && from.index + 1 < id.index
+            || !builder.unreported.keys().all(is_unlisted_agent),
         events: builder.events,
     }
 }

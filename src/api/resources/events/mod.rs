@@ -102,7 +102,12 @@ async fn subscribe(
     if reader.caller.credential == auth::Credential::Region {
         selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
+    if api.team().is_some() {
+        selection.kinds.retain(|kind| *kind != LiveKind::RegionChanged);
+    }
     let bus = api.state::<EventBus>();
+    // A team's events are published only while its ring has a receiver.
+    let receiver = bus.ring.subscribe();
     let place = api.caller_limits.streams.take(reader.caller.consumer()).ok_or_else(|| {
         Problem::new(Code::Overloaded, "this node's limit of event streams, or this token's share of it, is reached")
     })?;
@@ -122,7 +127,7 @@ async fn subscribe(
     };
     let region_watch =
         selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));
-    let subscription = Subscription::new(bus.ring.subscribe(), selection);
+    let subscription = Subscription::new(receiver, selection);
     let last_write_at = api.backend.now().boot_time;
     let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _place: place };
     let chunks = stream::unfold(state, |mut state| async move { Some((state.next().await?, state)) });
@@ -155,9 +160,9 @@ impl OpenStream {
             self.resume(EventId::parse(&after)).await;
         }
         loop {
-            let closed = self.api.state::<EventBus>().closed.clone();
+            let closed = self.api.streams_closed.clone();
             let caller = auth::identify(&self.api, &self.request).ok()?;
-            if caller.role != self.role || closed.is_cancelled() {
+            if caller.role != self.role || caller.team.as_ref() != self.api.team() || closed.is_cancelled() {
                 return None;
             }
             let now = self.api.backend.now();
@@ -194,7 +199,7 @@ impl OpenStream {
         let bus = self.api.state::<EventBus>();
         let is_behind = |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
         let catch_up = async {
-            while bus.head().zip(id).is_some_and(is_behind) && !bus.closed.is_cancelled() {
+            while bus.head().zip(id).is_some_and(is_behind) && !self.api.streams_closed.is_cancelled() {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
             }
         };

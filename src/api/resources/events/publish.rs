@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
+use ampora_live::index::AgentIndex;
 use ampora_live::trend::{HealthSample, Trend};
 use ampora_rest::agents::Condition;
 use tokio::sync::{Mutex, watch};
@@ -15,13 +16,11 @@ use crate::http::blocking::blocking;
 use crate::http::problem::Problem;
 use crate::resources::agents::faults::FaultCache;
 
-/// Distributes a node's events to its open streams.
+/// Distributes a node's events to its open streams. Each team has a bus of its own.
 #[derive(Default)]
 pub(crate) struct EventBus {
     /// The buffer of recent batches, from which all streams read.
     pub(super) ring: watch::Sender<Ring>,
-    /// Cancelled to end all streams.
-    pub(super) closed: CancellationToken,
     /// The state from which the last batch was computed. The next batch describes the changes since then.
     last_published: Mutex<Option<Arc<Observation>>>,
 }
@@ -31,6 +30,21 @@ impl EventBus {
     pub(super) fn head(&self) -> Option<EventId> {
         self.ring.borrow().head()
     }
+
+    /// Frees the batches and the last state unless a stream is open. Returns `true` if it did.
+    async fn rest_if_unwatched(&self) -> bool {
+        let mut last_published = self.last_published.lock().await;
+        // The lock of the ring makes a new stream either count here, or find no head and publish a first state.
+        let is_unwatched = self.ring.send_if_modified(|ring| {
+            let is_unwatched = self.ring.receiver_count() == 0;
+            if is_unwatched {
+                *ring = Ring::default();
+            }
+            is_unwatched
+        });
+        last_published.take_if(|_| is_unwatched);
+        is_unwatched
+    }
 }
 
 impl Api {
@@ -39,7 +53,7 @@ impl Api {
     /// Events are published even without subscribers. A client of another node may resume its stream on this node, and
     /// then needs the events that it has missed.
     pub async fn publish_events(self, stop: CancellationToken) {
-        let _close_on_exit = self.state::<EventBus>().closed.clone().drop_guard();
+        let _close_on_exit = self.streams_closed.clone().drop_guard();
         let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -49,18 +63,44 @@ impl Api {
         }
     }
 
-    /// Publishes the changes since the last call as one batch.
+    /// Publishes the changes since the last call as one batch, and as one batch for each team that has a stream.
     pub(crate) async fn publish(&self) -> Result<(), Problem> {
+        let (index, bytes_max) = (self.index().await?, self.settings.limits.event_bytes);
+        self.record_health(&index);
+        self.publish_batch(bytes_max).await?;
+        if self.team().is_some() {
+            return Ok(());
+        }
+        let mut watched = Vec::new();
+        for api in self.of_all_teams() {
+            if let Some(team) = api.team() {
+                api.record_health(&index.narrowed(team));
+            }
+            if !api.state::<EventBus>().rest_if_unwatched().await {
+                watched.push(api);
+            }
+        }
+        for api in &watched {
+            api.publish_batch(bytes_max / watched.len()).await?;
+        }
+        Ok(())
+    }
+
+    fn record_health(&self, index: &AgentIndex) {
+        let sample = HealthSample {
+            healthy: index.count(Condition::Healthy),
+            unhealthy: index.count(Condition::Unhealthy),
+            disconnected: index.count(Condition::Disconnected),
+        };
+        self.state::<parking_lot::Mutex<Trend>>().lock().record(self.backend.now().wall_time, sample);
+    }
+
+    /// Compares the fleet, as far as this handle sees it, with the last published state.
+    async fn publish_batch(&self, bytes_max: usize) -> Result<(), Problem> {
         let bus = self.state::<EventBus>();
         let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
         let (id, wall_time) = (new.id(), new.now.wall_time);
-        let sample = HealthSample {
-            healthy: new.index.count(Condition::Healthy),
-            unhealthy: new.index.count(Condition::Unhealthy),
-            disconnected: new.index.count(Condition::Disconnected),
-        };
-        self.state::<parking_lot::Mutex<Trend>>().lock().record(wall_time, sample);
         let batch = match &*last_published {
             Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
@@ -72,7 +112,7 @@ impl Api {
         let mut trimmed = Vec::new();
         bus.ring.send_if_modified(|ring| {
             let has_events = batch.is_some_and(|batch| ring.push(batch));
-            trimmed = ring.trim(wall_time, self.settings.limits.event_bytes);
+            trimmed = ring.trim(wall_time, bytes_max);
             has_events
         });
         *last_published = Some(new);

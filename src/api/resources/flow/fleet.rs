@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_flow::Series;
-use ampora_live::flow::{Answer, Board, Figures, HourSums, Question, Subject};
+use ampora_live::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject};
 use ampora_live::index::AgentIndex;
 use ampora_live::query::AgentFilter;
 use ampora_raft::ids::NodeId;
@@ -14,6 +14,7 @@ use ampora_time::WallTime;
 use axum::Json;
 use axum::extract::State;
 use futures_util::future::join_all;
+use parking_lot::RwLock;
 
 use super::overview::{Census, Overview};
 use super::values::{self, HOUR_MS, MINUTE_SECONDS};
@@ -36,10 +37,16 @@ pub(super) async fn show(
     let now = api.backend.now().wall_time;
     let since = query.since.as_deref().map(|text| parse_since(text, now)).transpose()?;
     let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
-    if filter.is_all() || filter.only_group().is_some() {
-        let (index, board) = (api.index().await?, api.backend.flow());
-        let overview = Overview { group: filter.only_group().cloned(), ..overview };
-        blocking(move || of_board(overview, &index, &board, since.is_some(), now)).await.map(Json)
+    let (index, group) = (api.index().await?, filter.only_group().cloned());
+    // The board has sums by group, so it cannot tell a team's agents from the others in a group without a team.
+    let is_on_board = match api.team() {
+        None => filter.is_all() || group.is_some(),
+        Some(_) => group.as_ref().is_some_and(|name| index.fleet.group(name).is_some()),
+    };
+    if is_on_board {
+        let (board, archive) = (api.backend.flow(), api.backend.flow_archive(group.as_deref()));
+        let overview = Overview { group, ..overview };
+        blocking(move || of_board(overview, &index, (&board, &archive), since.is_some(), now)).await.map(Json)
     } else {
         of_owners(overview, &api.for_counts(), filter).await.map(Json)
     }
@@ -60,13 +67,19 @@ fn parse_since(text: &str, now: WallTime) -> Result<WallTime, Problem> {
     Ok(since.clamp(now - Series::SPAN_MS, now))
 }
 
-fn of_board(mut overview: Overview, index: &AgentIndex, board: &Board, wants_means: bool, now: WallTime) -> FleetFlow {
+fn of_board(
+    mut overview: Overview,
+    index: &AgentIndex,
+    (board, archive): (&Board, &RwLock<Archive>),
+    wants_means: bool,
+    now: WallTime,
+) -> FleetFlow {
     let (group, since) = (overview.group.clone(), overview.since);
     let counts = index.count_standings().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
     counts.for_each(|(name, standing, agents)| overview.census.add(name, standing, agents));
     overview.traffic = board.figures.traffic(group.as_deref());
     overview.missing.clone_from(&board.missing);
-    let archive = board.archive.read();
+    let archive = archive.read();
     if wants_means {
         archive.average(&mut overview.traffic, group.as_ref(), since, now);
     }

@@ -42,7 +42,12 @@ pub(super) async fn preview(
     let selectors = query.selector.as_deref().map(|text| ("/query/selector".to_owned(), text));
     secret_guessing::authorize_change(&api, Vec::from_iter(selectors), role).await?;
     let edit = proposed_change(&query, &name)?;
-    let origin = Origin { actor: Arc::from("preview"), request_id: Arc::from(""), idempotency: None };
+    let origin = Origin {
+        actor: Arc::from("preview"),
+        team: reader.caller.team.clone(),
+        request_id: Arc::from(""),
+        idempotency: None,
+    };
     let fleets = FleetComparison::new(&api.change_context_for(origin, role), &view, Arc::clone(&name), edit).await?;
     let found = fleets.page(after_uid, page.limit).await;
     let warnings = match fleets.after.group(&name) {

@@ -50,6 +50,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(group_version),
         taken_by: None,
+        team: group.team.clone(),
+        teams: group.teams.clone(),
         variables: group.variables.clone(),
         warnings: None,
         would_change: None,

@@ -16,7 +16,8 @@ const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "groups",
     text: "Sets of agents and their assigned versions.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::NAME],
 };
 
@@ -46,6 +47,7 @@ fn routes() -> Vec<Route> {
             .optional_response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[
                 Code::ComponentsMissing,
+                Code::NameTaken,
                 Code::ConfigurationNotFound,
                 Code::InvalidSelector,
                 Code::ReservedKey,
@@ -70,6 +72,7 @@ fn routes() -> Vec<Route> {
                 Code::InvalidSelector,
                 Code::ReservedKey,
                 Code::LimitReached,
+                Code::NameTaken,
                 Code::GateExceeded,
                 Code::PartsConflict,
                 Code::RolloutOpen,

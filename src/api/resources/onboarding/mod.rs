@@ -24,7 +24,8 @@ const LOOPBACK_NOTE: &str =
 pub(super) const RESOURCE: Resource = Resource {
     tag: "onboarding",
     text: "Instructions for connecting agents.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter {
         place: "{kind}",
         text: "The kind of agent.",

@@ -139,6 +139,7 @@ fn origin(parts: &Parts, cluster: &str) -> Origin {
         actor: grant::actor_name(grant::operator_name(&parts.headers), cluster),
         request_id: parts.extensions.get().map(|RequestId(id)| Arc::clone(id)).unwrap_or_default(),
         idempotency: None,
+        team: None,
     }
 }
 

@@ -31,6 +31,7 @@ use crate::http::resource::{PathParameter, Resource};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "regions",
     text: "Other clusters, and their invitations.",
+    team_routes: &[],
     routes: &[manage::routes, invitations::routes],
     parameters: &[PathParameter::NAME],
 };

@@ -115,6 +115,7 @@ impl Import {
             synopsis: synopsis(&files).await?,
             comment: comment.into(),
             after: None,
+            team: None,
         };
         Ok((version, files))
     }

@@ -15,7 +15,8 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "rollouts",
     text: "Changes of a group from one version to another.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
 };
 

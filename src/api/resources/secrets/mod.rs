@@ -18,7 +18,7 @@ use ampora_raft::records::{Group, ReleaseRef, Secret};
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::paging::PageQuery;
 use ampora_rest::secrets::{
-    self as rest, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, SHOW_SECRET, SecretList, SecretUser,
+    self as rest, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, SHOW_SECRET, SecretList, SecretQuery, SecretUser,
 };
 use ampora_secrets::Vault;
 use axum::Json;
@@ -38,7 +38,8 @@ use crate::http::run_change::{Plannable, Ran, run_change};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "secrets",
     text: "Values that agents get and no response contains.",
-    routes: &[routes, key::routes],
+    team_routes: &[routes],
+    routes: &[key::routes],
     parameters: &[PathParameter::NAME],
 };
 
@@ -75,13 +76,18 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>
     let page = PageRequest::new(LIST_SECRETS.signature.path, query.limit.as_deref(), &[])?;
     let after = page.after_id(query.r#continue.as_deref())?;
     let view = api.backend.view();
-    let (items, next) = take(view.fleet.secrets(after.as_deref()), &page, |secret| secret.name.as_bytes());
+    let key = |secret: &&Arc<Secret>| Secret::key(secret.team.as_ref(), &secret.name).as_bytes().to_vec();
+    let (items, next) = take(view.fleet.secrets(after.as_deref()), &page, key);
     let items = items.into_iter().map(|secret| to_body(&view.fleet, secret)).collect();
     Ok(Json(SecretList { applied_index: view.applied_index, r#continue: next, items }))
 }
 
-async fn show(State(api): State<Api>, PathParams(name): PathParams<String>) -> Result<Json<rest::Secret>, Problem> {
-    find(&api.backend.view().fleet, &name).map(Json)
+async fn show(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<SecretQuery>,
+) -> Result<Json<rest::Secret>, Problem> {
+    find(&api.backend.view().fleet, query.team.as_ref(), &name).map(Json)
 }
 
 /// A request for a secret, with the keys that encrypt it.
@@ -105,11 +111,12 @@ async fn put(
     mut write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Secret>), Problem> {
     let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
-    let body = write.json().map_err(|problem| {
+    let body: rest::PutSecret = write.json().map_err(|problem| {
         // The parser's message may quote the value.
-        let detail = "the body can have the text value, the list hosts and the flag revoke_old";
+        let detail = "the body can have the texts value and team, the list hosts and the flag revoke_old";
         if problem.code() == Code::ValidationFailed { Problem::new(Code::ValidationFailed, detail) } else { problem }
     })?;
+    let team = body.team.clone();
     let request = Put(SecretRequest::new(Arc::clone(&name), body, query)?, api.backend.vault());
     if !is_dry_run {
         let view = key::create_if_absent(&api, &write).await?;
@@ -121,12 +128,18 @@ async fn put(
     }
     Ok(match run_change(&api, &write, &request, is_dry_run).await? {
         Ran::Tried(planned, _) => {
-            let secret = find(&planned.after.fleet, &name)?;
+            let secret = find(&planned.after.fleet, team.as_ref(), &name)?;
             (StatusCode::OK, Json(rest::Secret { dry_run: Some(true), effect: Some(planned.effect), ..secret }))
         }
         Ran::Made(made) => {
             let status = if made.report == Some(true) { StatusCode::CREATED } else { StatusCode::OK };
-            (status, Json(rest::Secret { effect: Some(made.effect), ..find(&api.backend.view().fleet, &name)? }))
+            (
+                status,
+                Json(rest::Secret {
+                    effect: Some(made.effect),
+                    ..find(&api.backend.view().fleet, team.as_ref(), &name)?
+                }),
+            )
         }
     })
 }
@@ -134,14 +147,16 @@ async fn put(
 async fn delete(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
+    QueryParams(SecretQuery { team }): QueryParams<SecretQuery>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    run_change(&api, &write, &ChangeRequest::from(Edit::DeleteSecret { name: name.into() }), false).await?;
+    run_change(&api, &write, &ChangeRequest::from(Edit::DeleteSecret { name: name.into(), team }), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn find(fleet: &Fleet, name: &str) -> Result<rest::Secret, Problem> {
-    Ok(to_body(fleet, fleet.secret(name).ok_or_else(|| Rejection::UnknownSecret(name.into()))?))
+fn find(fleet: &Fleet, team: Option<&Arc<str>>, name: &str) -> Result<rest::Secret, Problem> {
+    let secret = fleet.secret(team.or(fleet.scope()), name);
+    Ok(to_body(fleet, secret.ok_or_else(|| Rejection::UnknownSecret(name.into()))?))
 }
 
 fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
@@ -160,7 +175,8 @@ fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
         created_at: rfc3339(secret.created_at),
         changed_at: rfc3339(secret.changed_at),
         changed_by: Arc::clone(&secret.changed_by),
-        used_by: fleet.groups_using(&secret.name).map(user).collect(),
+        used_by: fleet.groups_using(secret.team.as_ref(), &secret.name).map(user).collect(),
+        team: secret.team.clone(),
         dry_run: None,
         effect: None,
     }

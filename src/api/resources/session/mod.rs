@@ -38,8 +38,13 @@ const LINK_LIFETIME_MS: u64 = 60_000;
 const BODY_BYTES_MAX: usize = 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "session", text: "Browser sessions of the dashboard.", routes: &[routes], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "session",
+    text: "Browser sessions of the dashboard.",
+    team_routes: &[routes],
+    routes: &[],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![
@@ -253,6 +258,7 @@ fn describe_session(api: &Api, caller: &Caller) -> Session {
         name: caller.actor.clone(),
         read_only: caller.is_read_only(),
         role: role_name(caller.role),
+        team: caller.team.clone(),
         via,
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
     let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
-    let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue);
+    let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue).filter(|_| api.team().is_none());
     let mut others = secrets::concerns(fleet, api.backend.vault());
     others.extend(flow::data_losses(&api.backend.flow().figures));
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();

@@ -29,7 +29,7 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
     let lost = names(fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).map(|secret| &*secret.name));
     let lost =
         (!lost.is_empty()).then(|| error(ConcernCode::SecretsLost, format!("These secrets must be set again: {lost}")));
-    let unexported = (vault.is_managed() && !keyring.is_exported).then(|| {
+    let unexported = (vault.is_managed() && !keyring.is_exported && fleet.scope().is_none()).then(|| {
         let text = "The secrets key has not been exported, and no backup contains it".to_owned();
         warning(ConcernCode::SecretsKeyNotExported, text, keyring.since)
     });

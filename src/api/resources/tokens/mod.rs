@@ -33,7 +33,8 @@ const NAME_BYTES_MAX: usize = 63;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "tokens",
     text: "Credentials for this API.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 
@@ -71,6 +72,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         name: validate_token_name(&form.name)?,
         role: named_role(&form.role)
             .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))?,
+        team: form.team,
         hash: secrets::hash(&secret),
         created_at: now.wall_time,
         expires_at: expiry.deadline_time,
@@ -158,6 +160,7 @@ fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
         id: token.id.clone(),
         name: token.name.clone(),
         role: role_name(token.role),
+        team: token.team.clone(),
         token: None,
     }
 }

@@ -77,7 +77,12 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
         body: Some(body),
         body_base64: None,
     });
-    let body = NewVersion { files: files.collect(), comment: format!("adopted from agent {uid}"), allow_empty: false };
+    let body = NewVersion {
+        files: files.collect(),
+        comment: format!("adopted from agent {uid}"),
+        allow_empty: false,
+        team: None,
+    };
     // Revision 0 requires that the configuration does not exist yet.
     let call = PUT_CONFIGURATION.at([&args.name]).at_revision((!args.force).then_some(0)).body(&body);
     match context.client.call(call).await {

@@ -71,7 +71,13 @@ async fn create_token(
     ttl_seconds: Option<u64>,
     labels: BTreeMap<String, String>,
 ) -> Result<String, CliError> {
-    let body = NewEnrollmentToken { name: format!("onboard {kind}"), uses: None, ttl_seconds, labels: Some(labels) };
+    let body = NewEnrollmentToken {
+        name: format!("onboard {kind}"),
+        uses: None,
+        ttl_seconds,
+        labels: Some(labels),
+        team: None,
+    };
     let created = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await.inspect_err(|error| {
         if ttl_seconds.is_none() && error.is_refused_with(Code::Forbidden) {
             print_note("New agents of this kind can appear at any time, so they need a token that does not expire.");

@@ -116,6 +116,7 @@ fn parse_record(item: &AuditItem) -> Option<AuditRecord> {
         after: record.after.to_string().into(),
         previous: hash(&record.previous)?,
         hash: hash(&record.hash)?,
+        team: None,
     })
 }
 
@@ -143,6 +144,7 @@ mod tests {
             after: after.into(),
             previous,
             hash: [0; 32],
+            team: None,
         };
         record.hash = record.digest();
         json!({

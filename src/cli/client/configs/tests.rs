@@ -81,6 +81,7 @@ fn versions_are_listed_with_their_size_and_comment() {
         updated_by: None,
         versions: vec![version()],
         versions_count: 1,
+        team: None,
     };
     assert_snapshot!(rendered(VERSIONS, &configuration));
 }
@@ -97,6 +98,7 @@ fn configurations_are_listed_with_their_newest_version() {
         updated_by: Some(created_by),
         used_by: Vec::new(),
         versions_count: 2,
+        team: None,
     };
     let list = |items| rendered(LIST, &ConfigurationList { applied_index: 1, r#continue: None, items });
     assert_snapshot!(list(vec![item]));

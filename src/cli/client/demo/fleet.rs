@@ -132,7 +132,7 @@ async fn edit(client: &Client, group: &Group, comment: &str, old: &str, new: &st
 }
 
 async fn create_version(client: &Client, name: &str, comment: &str, yaml: String) -> Result<(), CliError> {
-    let query = UploadQuery { allow_empty: None, comment: Some(comment.to_owned()) };
+    let query = UploadQuery { allow_empty: None, comment: Some(comment.to_owned()), team: None };
     client.call(CREATE_VERSION.at([name]).query(&query).raw_body("text/yaml", yaml.into())).await?;
     Ok(())
 }

@@ -143,7 +143,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
             files.push(upload::new_file(file_name, path, &bytes, listed_type.map(String::as_str)));
         }
         let comment = args.comment.clone().unwrap_or_default();
-        let version = NewVersion { files, comment, allow_empty: args.allow_empty };
+        let version = NewVersion { files, comment, allow_empty: args.allow_empty, team: None };
         request_bytes += json!(version).to_string().len();
         if request_bytes > REQUEST_BYTES_MAX {
             return Err(invalid(&args.directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));

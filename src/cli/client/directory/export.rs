@@ -1,5 +1,5 @@
 //! `ampora export`: writes all groups, the versions that they pin, and the newest version of each configuration to a
-//! directory for `ampora apply`.
+//! directory for `ampora apply`. A directory holds the objects of the caller's team, or those without a team.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ampora_collector::secrets::plain_secret_variables;
 use ampora_rest::configurations::{FileWithBody, LIST_CONFIGURATIONS, SHOW_VERSION, VersionQuery};
 use ampora_rest::groups::{Group, LIST_GROUPS};
+use ampora_rest::session::SHOW_SESSION;
 use ampora_view::redact::{self, Certainty};
 use serde::Serialize;
 use serde_json::json;
@@ -76,8 +77,15 @@ struct Export<'a> {
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
-    let groups = client.list(LIST_GROUPS.call(), None).await?.body.items;
-    let configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
+    let team = client.call(SHOW_SESSION.call()).await?.body.team;
+    let mut groups = client.list(LIST_GROUPS.call(), None).await?.body.items;
+    let mut configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
+    let visible = groups.len() + configurations.len();
+    groups.retain(|group| group.team == team);
+    configurations.retain(|configuration| configuration.team == team);
+    if team.is_none() && groups.len() + configurations.len() < visible {
+        print_note("the groups and configurations of teams are left out: export each team with a token of its own");
+    }
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
     let mut export = Export {
@@ -101,7 +109,9 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
             warn(&path, &format!("the variable {name} seems to be a secret: use ${{env:NAME}} before you commit it"));
         }
     }
-    for (name, number) in std::mem::take(&mut export.pinned) {
+    for (name, number) in
+        std::mem::take(&mut export.pinned).into_iter().filter(|it| newest_versions.contains_key(&it.0))
+    {
         let version = client.call(SHOW_VERSION.at([&name, &number.to_string()]).query(&raw)).await?.body;
         export.add_configuration(&format!("{name}@{number}"), &version.files)?;
     }

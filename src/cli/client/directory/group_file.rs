@@ -26,6 +26,8 @@ const FILE_BYTES_MAX: usize = 32 * 1024;
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupFile {
     selector: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    teams: Vec<Arc<str>>,
     #[serde(default)]
     priority: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -106,6 +108,7 @@ impl GroupFile {
         let parts = parts.map(|part| Part { version: part.version.and_then(|it| pin(&part.name, it)), ..part.clone() });
         GroupFile {
             selector: group.selector.to_string(),
+            teams: group.teams.clone(),
             priority: group.priority,
             configuration: group.configuration.as_ref().map(|assigned| AssignedVersion {
                 name: assigned.name.to_string(),
@@ -148,6 +151,7 @@ impl GroupFile {
             plan: Some(self.plan),
             telemetry: Some(self.telemetry),
             addresses: Some(self.addresses),
+            teams: Some(self.teams),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),

@@ -148,6 +148,8 @@ fn group() -> Group {
         warnings: None,
         window: None,
         region: None,
+        team: None,
+        teams: Vec::new(),
     }
 }
 

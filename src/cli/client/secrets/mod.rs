@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ampora_rest::secrets::{
-    DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PutSecret, SHOW_SECRET, Secret, SecretList, SecretUser,
+    DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PutSecret, SHOW_SECRET, Secret, SecretList, SecretQuery, SecretUser,
 };
 use clap::Subcommand;
 
@@ -19,6 +19,7 @@ use super::configs::show_deleted;
 use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::output::Renderers;
 use super::table::Table;
+use super::teams::{self, TeamArgs};
 use super::text::{RenderOptions, card};
 use super::{CommandContext, input};
 use crate::CliError;
@@ -36,6 +37,8 @@ pub enum SecretsCommand {
         /// Secret
         #[arg(value_parser = parse_name)]
         name: String,
+        #[command(flatten)]
+        team: TeamArgs,
     },
     /// Store a value from standard input or a file, and roll it out to the groups that use it
     #[command(after_help = "\
@@ -50,6 +53,8 @@ Examples:
         /// Secret
         #[arg(value_parser = parse_name)]
         name: String,
+        #[command(flatten)]
+        team: TeamArgs,
     },
     /// Show, export and rotate the key that encrypts secrets
     #[command(subcommand)]
@@ -78,6 +83,8 @@ pub struct PutArgs {
     #[arg(long)]
     revoke_old: bool,
     #[command(flatten)]
+    team: TeamArgs,
+    #[command(flatten)]
     effect: EffectArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
@@ -87,6 +94,7 @@ const LIST: Renderers<SecretList> = Renderers {
     text: |list, options| {
         Table::new(&list.items, options)
             .column("NAME", |secret| &secret.name)
+            .teams(|secret| secret.team.as_ref())
             .column("VERSION", version_text)
             .column("HOSTS", hosts_text)
             .column("USED BY", users_text)
@@ -104,17 +112,20 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
         SecretsCommand::List(limit) => {
             context.show_list(&context.client.list(LIST_SECRETS.call(), limit.limit).await?, LIST)
         }
-        SecretsCommand::Show { name } => context.show(&context.client.call(SHOW_SECRET.at([&name])).await?, ONE),
+        SecretsCommand::Show { name, team } => {
+            let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
+            context.show(&context.client.call(call).await?, ONE)
+        }
         SecretsCommand::Put(args) => {
             let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
             let hosts =
                 (args.any_host || !args.hosts.is_empty()).then(|| args.hosts.into_iter().map(Arc::from).collect());
             let call = PUT_SECRET.at([&args.name]).query(&args.overrides.query(args.effect));
-            let call = call.body(&PutSecret { value, hosts, revoke_old: args.revoke_old });
+            let call = call.body(&PutSecret { value, hosts, revoke_old: args.revoke_old, team: args.team.team });
             context.show(&context.client.call(call).await?, ONE)
         }
-        SecretsCommand::Delete { name } => {
-            context.client.call(DELETE_SECRET.at([&name])).await?;
+        SecretsCommand::Delete { name, team } => {
+            context.client.call(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team })).await?;
             show_deleted(context, name)
         }
         SecretsCommand::Key(command) => key::run(context, command).await,
@@ -137,13 +148,15 @@ fn without_line_end(text: &str) -> &str {
 }
 
 fn secret_text(secret: &Secret, options: &RenderOptions) -> String {
-    let details = card(&[
-        ("name", cell(&secret.name)),
+    let mut lines = vec![("name", cell(&secret.name))];
+    lines.extend(teams::line(secret.team.as_ref()));
+    lines.extend([
         ("version", version_text(secret)),
         ("hosts", hosts_text(secret)),
         ("used by", users_text(secret)),
         ("changed", format!("{} by {}", age(&secret.changed_at, options.now), cell(&secret.changed_by))),
     ]);
+    let details = card(&lines);
     let (run, notice) = if secret.dry_run == Some(true) { (Run::Dry, DRY_RUN_NOTICE) } else { (Run::Real, "") };
     format!("{details}{}{notice}", effect::optional_text(secret.effect.as_ref(), run))
 }
@@ -185,6 +198,7 @@ mod tests {
             used_by: vec![user("edge", &[3]), user("prod", &[2, 3])],
             dry_run: None,
             effect: None,
+            team: None,
         };
         assert_snapshot!("card", rendered(ONE, &secret));
         let lost = Secret { name: "db".into(), lost: true, hosts: Vec::new(), used_by: Vec::new(), ..secret.clone() };

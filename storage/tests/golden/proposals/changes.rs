@@ -25,6 +25,7 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         synopsis: Synopsis::default(),
         comment: "why".into(),
         after: Some(7),
+        team: None,
     }));
     proposals
 }

@@ -43,6 +43,7 @@ fn edits() -> Vec<Edit> {
             synopsis: synopsis(),
             comment: "why".into(),
             after: Some(7),
+            team: None,
         }),
         Edit::DeleteGroup { name: "edge".into(), revision: Some(9) },
         Edit::Revert { name: "edge".into(), revision: Some(9), to: Some(Assign::version("conf", Some(1))) },

@@ -21,6 +21,7 @@ pub(super) fn record(bytes: usize) -> AuditRecord {
         after: "{\"priority\":5}".into(),
         previous: [1; 32],
         hash: [0; 32],
+        team: None,
     };
     record.hash = record.digest();
     record

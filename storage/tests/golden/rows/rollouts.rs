@@ -44,6 +44,7 @@ pub(crate) fn release(version: u32) -> ReleaseRef {
         hash,
         synopsis: synopsis(),
         recipe: None,
+        team: None,
     }
 }
 
@@ -155,6 +156,7 @@ pub(super) fn course() -> Arc<Course> {
             sent: vec![hash(6)],
         })),
         unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
+        team_since: ampora_time::WallTime::ZERO,
     })
 }
 

@@ -8,6 +8,7 @@ use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::fleet::sizes::record_bytes;
+use crate::fleet::teams::note_team;
 use crate::fleet::tokens::create_enrollment_token::labels_fit;
 use crate::fleet::tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 use crate::ids::InstanceUid;
@@ -43,9 +44,11 @@ impl Fleet {
         let previous = self.enrollments.get(&agent);
         let old_labels = previous.map_or(&[][..], |previous| &previous.labels);
         replace_token_labels(&mut record, old_labels, &token.labels);
+        note_team(cx, &before, &mut record);
         self.note_own_move(&before, &mut record);
         record.last_change = cx.wall_time;
-        if record_bytes(&record) > AgentRecord::BYTES_MAX {
+        let loses_team = before.is_described() && before.team() != record.team();
+        if loses_team || record_bytes(&record) > AgentRecord::BYTES_MAX {
             return OpOutcome::TooLarge;
         }
         self.put_agent(cx, record);

@@ -87,6 +87,8 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
             telemetry: priority.map(|priority| priority % 2 != 0),
             addresses: None,
             temporary,
+            team: None,
+            teams: None,
         },
     )
 }

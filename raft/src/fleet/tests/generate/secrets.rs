@@ -17,13 +17,13 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     let value = (0..6_u8, sealed());
     let value = value.prop_map(|(id, sealed)| EncryptedValue { id: ValueId([id; 16]), sealed, has_brace: false });
     let put = (text(), option::of(value), option::of(vec(text(), 0..2)), any::<bool>())
-        .prop_map(|(name, value, hosts, revokes_old)| PutSecret { name, value, hosts, revokes_old });
+        .prop_map(|(name, value, hosts, revokes_old)| PutSecret { name, value, hosts, revokes_old, team: None });
     prop_oneof![
         3 => (option::of(key()), key(), vec((key(), sealed()), 1..3))
             .prop_map(|(replaces, key, data_keys)| PutKeyring { replaces, key, data_keys }.into()),
         3 => key().prop_map(|key| NoteKeyExport { key }.into()),
         3 => put.prop_map(|put| Edit::PutSecret(put).into()),
-        1 => text().prop_map(|name| Edit::DeleteSecret { name }.into()),
+        1 => text().prop_map(|name| Edit::DeleteSecret { name, team: None }.into()),
         1 => (text(), text()).prop_map(|(group, secret)| Edit::RenewSecret { group, secret }.into()),
     ]
 }

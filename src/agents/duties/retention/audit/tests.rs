@@ -181,6 +181,7 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
             after: "null".into(),
             previous: [0; 32],
             hash: [0; 32],
+            team: None,
         };
         Ok(Some(Arc::new(record)))
     };

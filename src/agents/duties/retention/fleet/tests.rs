@@ -254,6 +254,7 @@ fn the_number_of_versions_is_bounded() {
                 synopsis: Synopsis::default(),
                 comment: "".into(),
                 after: None,
+                team: None,
             }));
         }
         fixture.run_for(MINUTE_MS, MINUTE_MS);
@@ -351,6 +352,7 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
         synopsis: Synopsis::default(),
         comment: "".into(),
         after: None,
+        team: None,
     }));
     fixture.run_for(30 * DAY_MS, HOUR_MS);
     assert_eq!(fixture.entry_count, 0);

@@ -1,0 +1,99 @@
+//! Teams, and the fleet as one of them sees it. See `docs/adr/2026-12-27-teams.md`.
+
+pub(crate) mod delete_team;
+mod permit;
+pub(crate) mod put_team;
+
+use std::sync::Arc;
+
+use super::context::Context;
+use super::dispatches::mark_deliveries::finished;
+use super::{Fleet, limit_reached};
+use crate::outcome::Rejection;
+use crate::records::{AgentRecord, Course, DeliveryState, Team};
+
+impl Fleet {
+    /// Returns the fleet as a team sees it, in constant time. Every method of the result ignores the other records, and
+    /// an entry that is applied to it counts as one of that team. A fleet that is narrowed already keeps its team.
+    #[must_use]
+    pub fn narrowed(&self, team: &Arc<str>) -> Self {
+        let mut fleet = self.clone();
+        fleet.set_scope(self.scope().or(Some(team)).cloned());
+        fleet
+    }
+
+    /// Returns the team to which the fleet is [narrowed](Self::narrowed).
+    pub fn scope(&self) -> Option<&Arc<str>> {
+        self.teams.scope()
+    }
+
+    /// Returns a team.
+    pub fn team(&self, name: &str) -> Option<&Arc<Team>> {
+        self.teams.get(name)
+    }
+
+    /// Iterates over the teams, sorted by name and starting after the name `after`.
+    pub fn teams(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Team>> + use<'_> {
+        self.teams.after(after.map(Arc::from))
+    }
+
+    /// Returns the team of a new object: the one that its proposal names, or else that of the proposer.
+    pub(super) fn owner_of_new(
+        &self,
+        cx: &Context<'_>,
+        named: Option<&Arc<str>>,
+    ) -> Result<Option<Arc<str>>, Rejection> {
+        let owner = named.or(cx.team);
+        match owner.filter(|owner| self.team(owner).is_none() || cx.team.is_some_and(|own| own != *owner)) {
+            Some(unknown) => Err(Rejection::UnknownTeam(Arc::clone(unknown))),
+            None => Ok(owner.cloned()),
+        }
+    }
+
+    /// Rejects the use of a configuration by a group of `team`, unless it is that team's or has no team.
+    pub(super) fn check_usable(&self, team: Option<&Arc<str>>, configuration: &Arc<str>) -> Result<(), Rejection> {
+        match self.configurations.get(configuration).and_then(|stored| stored.team.as_ref()) {
+            Some(owner) if Some(owner) != team => Err(Rejection::UnknownConfiguration(Arc::clone(configuration))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Cancels the deliveries that wait for an agent, but come from a team that it has left.
+    pub(super) fn cancel_foreign_deliveries(
+        &mut self,
+        cx: &mut Context<'_>,
+        agent: &AgentRecord,
+    ) -> Result<(), Rejection> {
+        let queued =
+            self.queued_dispatches(agent.uid).filter(|id| self.dispatch(*id).is_some_and(|it| !it.may_reach(agent)));
+        let foreign: Vec<_> = queued.filter_map(|id| self.delivery(id, agent.uid)).cloned().collect();
+        // Each changes its own row and that of its dispatch, and the agent needs one too.
+        let max = cx.rows_left().saturating_sub(1) / 2;
+        if foreign.len() > max {
+            return Err(limit_reached("queued deliveries of an agent that changes its team", max));
+        }
+        for delivery in foreign {
+            let cancelled = finished(&delivery, cx, DeliveryState::Cancelled);
+            self.put_delivery(cx, cancelled);
+        }
+        Ok(())
+    }
+}
+
+/// Rejects a proposal that names another team than the one that the existing object `name` has.
+pub(super) fn check_same_team(
+    name: &Arc<str>,
+    stored: Option<&Arc<str>>,
+    named: Option<&Arc<str>>,
+) -> Result<(), Rejection> {
+    if named.is_none() || named == stored { Ok(()) } else { Err(Rejection::TeamIsFixed(Arc::clone(name))) }
+}
+
+/// Lets an agent whose team differs from that in `before` start afresh, so that no way back leads out of its team.
+pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
+    if before.team() != agent.team() {
+        let Course { is_unverified, ref telemetry, .. } = *before.course;
+        let telemetry = telemetry.clone();
+        agent.course = Arc::new(Course { is_unverified, telemetry, team_since: cx.wall_time, ..Course::default() });
+    }
+}

@@ -1,0 +1,118 @@
+//! Decides whether a team may make a proposal. The API has checked the request already, but against an earlier state.
+//!
+//! The checks here concern existing objects. `Fleet::owner_of_new` keeps new ones inside the team.
+
+use std::sync::Arc;
+
+use crate::fleet::Fleet;
+use crate::ids::{DispatchId, InstanceUid, RolloutId};
+use crate::outcome::Rejection;
+use crate::proposal::{Change, Edit, Proposal};
+use crate::records::Target;
+
+/// The fleet with and without the lens of the proposer's team.
+struct Permit<'a> {
+    whole: &'a Fleet,
+    own: Fleet,
+}
+
+impl Fleet {
+    /// Rejects a proposal of a team that concerns anything outside it. The objects of others appear not to exist.
+    pub(in crate::fleet) fn permit(&self, team: &Arc<str>, proposal: &Proposal) -> Result<(), Rejection> {
+        require(self.team(team).is_some(), || Rejection::UnknownTeam(Arc::clone(team)))?;
+        let proposal = if let Proposal::ByOperator(wrapper) = proposal { &wrapper.proposal } else { proposal };
+        Permit { whole: self, own: self.narrowed(team) }.proposal(proposal)
+    }
+}
+
+impl Permit<'_> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "teams cannot make a proposal until it is listed here")]
+    fn proposal(&self, proposal: &Proposal) -> Result<(), Rejection> {
+        let own = &self.own;
+        let token = |is_own: bool, id: &Arc<str>| require(is_own, || Rejection::UnknownToken(Arc::clone(id)));
+        match proposal {
+            Proposal::StageBody(_)
+            | Proposal::StageEdits(_)
+            | Proposal::CreateToken(_)
+            | Proposal::CreateEnrollmentToken(_) => Ok(()),
+            Proposal::Change(change) => self.change(change),
+            Proposal::CreateVersion(it) => self.writable_configuration(&it.configuration),
+            Proposal::DeleteConfiguration(it) => {
+                self.configuration(&it.name).and_then(|()| self.writable_configuration(&it.name))
+            }
+            Proposal::NoteVersionRead(it) => self.configuration(&it.configuration),
+            Proposal::NoteRead(it) => self.agent(it.agent),
+            Proposal::ForgetAgent(it) => self.agent(it.agent),
+            Proposal::StreamLogs(it) => self.agent(it.agent),
+            Proposal::CreateDispatch(it) => match it.target {
+                Target::Agent(uid) => self.agent(uid),
+                Target::Selector(_) | Target::Bulk(_) => Ok(()),
+            },
+            Proposal::ExpandDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::MoveDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::CancelDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::DeleteToken(it) => token(own.tokens.get(&it.id).is_some(), &it.id),
+            Proposal::ChangeBrowserSessions(it) => token(own.tokens.get(&it.token).is_some(), &it.token),
+            Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
+            // The first secret of the cluster creates the key.
+            Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),
+            _ => Err(Rejection::OutsideTeam),
+        }
+    }
+
+    fn change(&self, change: &Change) -> Result<(), Rejection> {
+        require(change.cluster.is_none(), || Rejection::OutsideTeam)?;
+        self.whole.staged_edits_of(change)?.into_iter().chain(&change.edits).try_for_each(|edit| self.edit(edit))
+    }
+
+    fn edit(&self, edit: &Edit) -> Result<(), Rejection> {
+        match edit {
+            Edit::CreateVersion(it) => self.writable_configuration(&it.configuration),
+            Edit::PutGroup(put) if put.start.is_some() => self.group(&put.name),
+            Edit::PutGroup(put) => {
+                let is_usable = self.own.group(&put.name).is_some() || self.whole.group(&put.name).is_none();
+                require(is_usable, || Rejection::NameTaken(Arc::clone(&put.name)))
+            }
+            Edit::DeleteGroup { name, .. }
+            | Edit::Revert { name, .. }
+            | Edit::Lift { name, .. }
+            | Edit::RenewSecret { group: name, .. } => self.group(name),
+            Edit::SetLabels(it) => self.agent(it.agent),
+            Edit::Steer { rollout, .. } => self.rollout(*rollout),
+            // These edits look only inside the proposer's team.
+            Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
+        }
+    }
+
+    fn agent(&self, uid: InstanceUid) -> Result<(), Rejection> {
+        require(self.own.agent_record(uid).is_some(), || Rejection::UnknownAgent(uid))
+    }
+
+    fn group(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        require(self.own.group(name).is_some(), || Rejection::UnknownGroup(Arc::clone(name)))
+    }
+
+    fn rollout(&self, id: RolloutId) -> Result<(), Rejection> {
+        require(self.own.rollout(id).is_some(), || Rejection::UnknownRollout(id))
+    }
+
+    fn dispatch(&self, id: DispatchId) -> Result<(), Rejection> {
+        require(self.own.dispatch(id).is_some(), || Rejection::UnknownDispatch(id))
+    }
+
+    fn configuration(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        require(self.own.configuration(name).is_some(), || Rejection::UnknownConfiguration(Arc::clone(name)))
+    }
+
+    /// Accepts a configuration of the team, and a free name.
+    fn writable_configuration(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        match self.own.configuration(name) {
+            Some(visible) => require(visible.team.is_some(), || Rejection::OutsideTeam),
+            None => require(self.whole.configuration(name).is_none(), || Rejection::NameTaken(Arc::clone(name))),
+        }
+    }
+}
+
+fn require(holds: bool, rejection: impl FnOnce() -> Rejection) -> Result<(), Rejection> {
+    if holds { Ok(()) } else { Err(rejection()) }
+}

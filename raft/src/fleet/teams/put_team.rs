@@ -1,0 +1,50 @@
+//! `PutTeam`: creates a team, or changes its description.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{DETAIL_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, TEAMS_MAX};
+use crate::fleet::{Fleet, limit_reached};
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::Team;
+
+/// Creates a team, or changes its description.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutTeam {
+    /// The team.
+    pub name: Arc<str>,
+    /// The description, at most 512 bytes; `None` keeps it.
+    pub description: Option<Arc<str>>,
+}
+
+impl Command for PutTeam {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        check_length(&self.name, SERVER_LABEL_VALUE_BYTES_MAX, "name")?;
+        let stored = fleet.team(&self.name).map(|stored| &**stored);
+        let mut team = match stored {
+            Some(stored) => stored.clone(),
+            None if fleet.teams.len() >= TEAMS_MAX => return Err(limit_reached("teams", TEAMS_MAX)),
+            None => Team {
+                name: Arc::clone(&self.name),
+                description: Arc::default(),
+                created_at: cx.wall_time,
+                created_by: Arc::clone(cx.actor),
+            },
+        };
+        team.description = self.description.clone().unwrap_or(team.description);
+        check_length(&team.description, DETAIL_BYTES_MAX, "description")?;
+        if stored != Some(&team) {
+            cx.audit_in(Some(&self.name), "team.put", &self.name, Json::or_null(stored), Json::from(&team));
+            fleet.teams.put(cx, Arc::clone(&self.name), team);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! Tests that `apply` keeps every team inside its part of the fleet, whatever the API has checked.
+
+use super::*;
+use crate::outcome::EnrollmentRefusal;
+use crate::proposal::{
+    CancelDispatch, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteTeam, DeleteToken, ExpandDispatch,
+    ForgetAgent, PutTeam, StageEdits, StreamLogs,
+};
+use crate::records::{EnrollmentToken, Role, TEAM_LABEL, Token};
+
+fn move_to(n: u64, team: &str) -> Edit {
+    Edit::SetLabels(SetLabels { agent: uid(n), labels: vec![(TEAM_LABEL.into(), team.into())] })
+}
+
+fn own_group(name: &str, version: u32) -> PutGroup {
+    PutGroup { pace: Some(Pace::AllAtOnce), ..create(name, "*", version) }
+}
+
+fn admin_token(id: &str, team: Option<&str>) -> Proposal {
+    let token = Token {
+        id: id.into(),
+        name: id.into(),
+        role: Role::Admin,
+        team: team.map(Arc::from),
+        hash: [id.as_bytes()[0]; 32],
+        created_at: WallTime::ZERO,
+        expires_at: None,
+        expires_at_wall: None,
+        created_by: None,
+    };
+    CreateToken { token }.into()
+}
+
+fn enrollment_token(id: &str) -> Proposal {
+    let token = EnrollmentToken {
+        id: id.into(),
+        name: id.into(),
+        hash: [id.as_bytes()[0]; 32],
+        uses: None,
+        expires_at: None,
+        expires_at_wall: None,
+        labels: Vec::new(),
+        created_at: WallTime::ZERO,
+        created_by: "".into(),
+    };
+    CreateEnrollmentToken { token }.into()
+}
+
+fn version_of(name: &str) -> CreateVersion {
+    let (files, synopsis, comment) = (Vec::new(), Synopsis::default(), "".into());
+    CreateVersion { configuration: name.into(), team: None, hash: hash(1), files, synopsis, comment, after: None }
+}
+
+impl Log {
+    /// Like [`Log::settled`], but agent 1 belongs to the team `pay` and agent 2 to `web`. Each team has a group for `*`
+    /// with its own name, whose version 2 the agent runs.
+    fn with_teams() -> Self {
+        let mut log = Self::settled();
+        for (n, team) in [(1, "pay"), (2, "web")] {
+            log.outcome(PutTeam { name: team.into(), description: None }.into()).check().unwrap();
+            log.change(move_to(n, team)).unwrap();
+            log.as_team(team, Edit::PutGroup(own_group(team, 2))).unwrap();
+            log.follow_offer(n);
+        }
+        log
+    }
+
+    fn as_team(&mut self, team: &str, proposal: impl Into<Proposal>) -> Result<(), Rejection> {
+        let mut entry = stamped(self.fleet_time, None, proposal.into());
+        entry.origin.team = Some(team.into());
+        self.apply_entry(entry).outcome.check()
+    }
+
+    fn groups_of_agents(&self) -> [&str; 4] {
+        [1, 2, 3, 4].map(|n| self.fleet.group_of(self.agent(n)).map_or("", |group| &group.name))
+    }
+}
+
+#[test]
+fn a_group_has_only_agents_of_its_team_or_of_the_teams_that_it_lists() {
+    let mut log = Log::with_teams();
+    let claim = Label { key: TEAM_LABEL.into(), value: "pay".into(), scalar: true };
+    let description = Some(Arc::new(Description { labels: vec![claim], ..web_description() }));
+    log.update(3, AgentUpdate { description, ..AgentUpdate::default() });
+    assert_eq!(log.groups_of_agents(), ["pay", "web", "g", "g"]);
+    assert!(!selector("ampora.team=pay").matches(log.agent(3)));
+    for team in ["pay", "web"] {
+        log.as_team(team, delete_group(team)).unwrap();
+    }
+    for (teams, expected) in [(&[][..], ["", ""]), (&["web"], ["", "g"]), (&["*"], ["g", "g"])] {
+        let teams = Some(teams.iter().copied().map(Arc::from).collect());
+        log.put(PutGroup { name: "g".into(), teams, ..PutGroup::default() }).unwrap();
+        assert_eq!(log.groups_of_agents()[..2], expected);
+    }
+}
+
+#[test]
+fn a_team_cannot_touch_what_belongs_to_others() {
+    let mut log = Log::with_teams();
+    let rollout = log.newest().id;
+    for proposal in [admin_token("w", None), enrollment_token("e"), version_of("theirs").into()] {
+        log.as_team("web", proposal).unwrap();
+    }
+    let restart = log.create_restart(Target::Agent(uid(2)));
+    let staged = StageEdits { change: 7, part: 0, edits: vec![delete_group("web")] };
+    log.as_team("pay", staged).unwrap();
+    let (agent, group) = (Rejection::UnknownAgent(uid(2)), Rejection::UnknownGroup("web".into()));
+    let foreign_version = PutGroup { assign: Assign::version("theirs", None), ..own_group("pay", 0) };
+    let attempts: Vec<(Proposal, Rejection)> = vec![
+        (Edit::PutGroup(own_group("web", 3)).into(), Rejection::NameTaken("web".into())),
+        (Edit::PutGroup(put(3)).into(), Rejection::NameTaken("g".into())),
+        (
+            Edit::PutGroup(PutGroup { team: Some("web".into()), ..own_group("new", 3) }).into(),
+            Rejection::UnknownTeam("web".into()),
+        ),
+        (Edit::PutGroup(foreign_version).into(), Rejection::UnknownConfiguration("theirs".into())),
+        (delete_group("web").into(), group.clone()),
+        (Change { staged: Some((7, 1)), ..Change::default() }.into(), group),
+        (Edit::Steer { rollout, command: RolloutCommand::RollBack }.into(), Rejection::UnknownRollout(rollout)),
+        (move_to(2, "pay").into(), agent.clone()),
+        (move_to(1, "web").into(), Rejection::UnknownTeam("web".into())),
+        (move_to(1, "").into(), Rejection::OutsideTeam),
+        (ForgetAgent { agent: uid(2), fence: None }.into(), agent.clone()),
+        (StreamLogs { agent: uid(2), seconds: 5 }.into(), agent.clone()),
+        (dispatch(Target::Agent(uid(2)), 1000), agent),
+        (CancelDispatch { dispatch: restart }.into(), Rejection::UnknownDispatch(restart)),
+        (version_of("theirs").into(), Rejection::NameTaken("theirs".into())),
+        (version_of("edge").into(), Rejection::OutsideTeam),
+        (DeleteConfiguration { name: "edge".into() }.into(), Rejection::OutsideTeam),
+        (admin_token("x", Some("web")), Rejection::UnknownTeam("web".into())),
+        (DeleteToken { id: "w".into() }.into(), Rejection::UnknownToken("w".into())),
+        (DeleteEnrollmentToken { id: "e".into() }.into(), Rejection::UnknownToken("e".into())),
+        (DeleteTeam { name: "web".into() }.into(), Rejection::OutsideTeam),
+    ];
+    for (proposal, rejection) in attempts {
+        let text = format!("{proposal:?}");
+        // A dry run applies the entry to the narrowed fleet, and need not name the team.
+        let tried = log.fleet.narrowed(&"pay".into()).apply(999, &stamped(log.fleet_time, None, proposal.clone()));
+        assert_eq!(tried.outcome.check(), Err(rejection.clone()), "{text}");
+        assert_eq!(log.as_team("pay", proposal.by_operator("".into())), Err(rejection), "{text}");
+    }
+}
+
+#[test]
+fn requests_for_everything_stay_inside_the_team() {
+    let mut log = Log::with_teams();
+    for team in ["pay", "web"] {
+        log.as_team(team, Edit::PutGroup(PutGroup { pace: Some(Pace::SlowStart), ..own_group(team, 3) })).unwrap();
+    }
+    log.as_team("pay", Edit::PauseAll).unwrap();
+    let states = ["pay", "web"].map(|group| log.fleet.open_rollout(group).unwrap().state);
+    assert_eq!(states, [RolloutState::Paused, RolloutState::Running]);
+    log.as_team("pay", dispatch(Target::Selector(selector("*")), 60_000)).unwrap();
+    let id = log.fleet.dispatches(None).next().unwrap().id;
+    log.outcome(ExpandDispatch { dispatch: id, cursor: None }.into()).check().unwrap();
+    assert_eq!(log.fleet.queued_agents(id).collect::<Vec<_>>(), [uid(1)]);
+    log.change(move_to(1, "web")).unwrap();
+    assert_eq!(log.delivery_state(id, 1), Some(DeliveryState::Cancelled));
+}
+
+#[test]
+fn a_team_starts_no_rollout_in_a_group_without_a_team() {
+    let mut log = Log::with_teams();
+    log.put(PutGroup { name: "g".into(), teams: Some(vec!["*".into()]), ..PutGroup::default() }).unwrap();
+    let before = log.group().clone();
+    log.as_team("pay", change_of([delete_group("pay"), log.arrival("g", "pay")])).unwrap();
+    assert_eq!((log.group(), log.desired_version(1)), (&before, 1));
+}
+
+#[test]
+fn no_way_back_crosses_teams() {
+    let mut log = Log::with_teams();
+    let [pay, web] = ["pay", "web"].map(|name| log.fleet.group(name).unwrap().assigned.as_ref().unwrap().id);
+    assert_ne!(pay, web, "equal files must be different releases");
+    log.as_team("web", Edit::PutGroup(own_group("web", 3))).unwrap();
+    log.change(move_to(1, "web")).unwrap();
+    // An offer of the old team may still be on its way to the log.
+    log.record_offer(1, 2);
+    assert_ne!(log.agent(1).course.release, Some(pay));
+    log.fail_offer(1, 3);
+    let desired = log.fleet.desired(log.agent(1)).version;
+    assert!(desired.as_ref().is_none_or(|release| release.team.as_deref() == Some("web")), "{desired:?}");
+    assert_ne!(log.agent(1).trial().unwrap().way_back, Some(pay));
+    log.change(move_to(3, "web")).unwrap();
+    log.fail_offer(3, 3);
+    assert_eq!(log.agent(3).trial().unwrap().way_back, None, "the release without a team is no way back either");
+}
+
+#[test]
+fn a_token_gives_its_team_to_new_agents_and_takes_no_known_agent() {
+    let mut log = Log::with_teams();
+    log.as_team("pay", enrollment_token("e")).unwrap();
+    let enroll = |n| SessionOp::Enroll { uid: uid(n), token: "e".into(), per_token_max: None };
+    let foreign = OpOutcome::NotEnrolled(EnrollmentRefusal::Foreign);
+    let outcomes = log.apply_batch([9, 1, 2, 3].map(enroll).into());
+    assert_eq!(outcomes, [OpOutcome::Done, OpOutcome::Done, foreign.clone(), foreign]);
+    assert_eq!(log.agent(9).team().map(|team| &**team), Some("pay"));
+}
+
+#[test]
+fn the_administrator_of_a_team_does_not_replace_the_last_one_of_the_cluster() {
+    let mut log = Log::with_teams();
+    log.outcome(admin_token("root", None)).check().unwrap();
+    log.as_team("pay", admin_token("pay", None)).unwrap();
+    assert_eq!(log.outcome(DeleteToken { id: "root".into() }.into()).check(), Err(Rejection::LastAdminToken));
+}
+
+#[test]
+fn only_an_empty_team_can_be_deleted() {
+    let mut log = Log::with_teams();
+    let delete = |log: &mut Log| log.outcome(DeleteTeam { name: "pay".into() }.into()).check();
+    let in_use = |what: &str| Err(Rejection::TeamInUse("pay".into(), what.into()));
+    assert_eq!(delete(&mut log), in_use("agents"));
+    log.change(move_to(1, "")).unwrap();
+    assert_eq!(delete(&mut log), in_use("groups"));
+    log.change(delete_group("pay")).unwrap();
+    assert_eq!(delete(&mut log), Ok(()));
+    assert_eq!(log.as_team("pay", Edit::PauseAll), Err(Rejection::UnknownTeam("pay".into())));
+}

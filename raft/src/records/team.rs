@@ -1,0 +1,64 @@
+//! Teams: the owners of agents, groups, configurations, secrets and tokens. See `docs/teams.md`.
+
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::{AgentRecord, EnrollmentToken, Group};
+
+/// The key of the server label that names the team of an agent. A reported label with this key means nothing.
+pub const TEAM_LABEL: &str = "ampora.team";
+
+/// The item of [`Group::teams`] that stands for every team.
+pub const ALL_TEAMS: &str = "*";
+
+/// A team.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Team {
+    /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
+    pub name: Arc<str>,
+    /// A text for people, at most 512 bytes.
+    pub description: Arc<str>,
+    /// Wall time of the creation, for display.
+    pub created_at: WallTime,
+    /// The actor that created the team.
+    pub created_by: Arc<str>,
+}
+
+/// Returns the team that server labels name.
+pub(crate) fn team_in(labels: &[(Arc<str>, Arc<str>)]) -> Option<&Arc<str>> {
+    labels.iter().find(|(key, _)| **key == *TEAM_LABEL).map(|(_, team)| team)
+}
+
+impl AgentRecord {
+    /// Returns the team that the agent belongs to.
+    pub fn team(&self) -> Option<&Arc<str>> {
+        team_in(&self.server_labels)
+    }
+}
+
+impl EnrollmentToken {
+    /// Returns the team of the token and of the agents that enroll with it.
+    pub fn team(&self) -> Option<&Arc<str>> {
+        team_in(&self.labels)
+    }
+}
+
+impl Group {
+    /// Returns `true` if agents of this team, or agents without a team, can be members.
+    pub fn admits(&self, team: Option<&Arc<str>>) -> bool {
+        team == self.team.as_ref()
+            || team.is_some_and(|team| self.teams.iter().any(|it| it == team || **it == *ALL_TEAMS))
+    }
+
+    /// Returns `true` if the agent is a member, unless another group takes precedence.
+    pub fn selects(&self, agent: &AgentRecord) -> bool {
+        self.admits(agent.team()) && self.selector.matches(agent)
+    }
+
+    /// Returns the settings that decide which agents are members, in order to compare them.
+    pub fn membership(&self) -> impl PartialEq {
+        (&self.selector, self.priority, &self.team, &self.teams)
+    }
+}

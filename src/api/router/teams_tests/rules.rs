@@ -1,0 +1,103 @@
+//! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, and pruning.
+
+use ampora_raft::records::Role;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::fixture::{OURS, SHARED, THEIRS, TwoTeams, send};
+use crate::http::backend::Backend;
+use crate::http::settings::Settings;
+use crate::testing::TestApp;
+
+async fn read(app: &TestApp, token: &str, path: &str) -> Value {
+    app.request(Method::GET, &format!("/api/v1{path}")).role(token).send().await.ok(200)
+}
+
+#[tokio::test]
+async fn a_reference_to_a_secret_resolves_in_the_team_of_the_group() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let release_of = |group| app.memory.view().fleet.group(group).unwrap().assigned.clone().unwrap();
+    let (ours, theirs) = (release_of(OURS), release_of(THEIRS));
+    assert_ne!(ours.secret("level"), theirs.secret("level"));
+    let renewed =
+        send(&app, "admin", Method::PUT, "/secrets/level", json!({"value": "a new value", "team": OURS})).await;
+    assert_eq!((&renewed["version"], &renewed["used_by"][0]["group"]), (&json!(2), &json!(OURS)));
+    assert!(release_of(OURS) != ours && release_of(THEIRS) == theirs);
+    // Neither a team nor a group without one falls back on the secrets of others.
+    app.upload_version("borrowing", &format!("a: '${{ampora:secret.{THEIRS}}}'\n")).await;
+    for (token, team) in [(OURS, None), ("admin", Some(OURS)), ("admin", None)] {
+        let body = json!({"selector": "a=b", "team": team, "configuration": {"name": "borrowing"}});
+        let put = app.request(Method::PUT, "/api/v1/groups/new").role(token).json(&body);
+        put.send().await.problem(422, "secret_missing");
+    }
+}
+
+#[tokio::test]
+async fn only_an_administrator_moves_an_agent_between_teams() {
+    let TwoTeams { app, ours, .. } = TwoTeams::new().await;
+    app.add_token("anywhere", Role::Operator, None);
+    let path = format!("/api/v1/agents/{}/labels", ours.uid);
+    let put = |token: &str, labels: Value| app.request(Method::PUT, &path).role(token).json(&labels).send();
+    put("anywhere", json!({"ampora.team": THEIRS})).await.problem(403, "forbidden");
+    put(OURS, json!({"ampora.team": THEIRS})).await.problem(404, "team_not_found");
+    put(OURS, json!({"ampora.team": ""})).await.problem(403, "forbidden");
+    put("admin", json!({"rack": "7"})).await.ok(200);
+    assert_eq!(read(&app, OURS, "/summary").await["agents"]["total"], 1);
+    put("admin", json!({"ampora.team": THEIRS})).await.ok(200);
+    assert_eq!(read(&app, OURS, "/summary").await["agents"]["total"], 0);
+    assert_eq!(read(&app, "admin", &format!("/teams/{THEIRS}")).await["agents"], 2);
+}
+
+#[tokio::test]
+async fn a_team_sees_what_a_group_without_a_team_gives_its_agents_but_not_the_group() {
+    let TwoTeams { app, ours, .. } = TwoTeams::new().await;
+    app.upload_version("base", "a: 1\n").await;
+    let group = json!({"selector": "*", "priority": 9, "teams": [OURS], "configuration": {"name": "base"}, "pace": "all-at-once", "allow_missing": true});
+    assert_eq!(app.set_group("platform", group).await["matched"], 2);
+    let path = format!("/agents/{}", ours.uid);
+    let agent = read(&app, OURS, &path).await;
+    assert_eq!((&agent["group"], &agent["config"]), (&json!("platform"), &read(&app, "admin", &path).await["config"]));
+    app.request(Method::GET, "/api/v1/groups/platform").role(OURS).send().await.problem(404, "group_not_found");
+}
+
+#[tokio::test]
+async fn pruning_stays_inside_the_team_of_the_caller() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    app.upload_version("unused", "a: 1\n").await;
+    let state = json!({"prune": true, "groups": {"kept": {"selector": "a=b"}}});
+    let deleted = async |token| {
+        let result = send(&app, token, Method::POST, "/apply?dry_run=true", state.clone()).await;
+        let deletions = result["changes"].as_array().unwrap().iter().filter(|change| change["action"] == "delete");
+        deletions.map(|change| change["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let ours = deleted(OURS).await;
+    assert!(!ours.is_empty() && ours.iter().all(|name| name == OURS), "{ours:?}");
+    assert_eq!(deleted("admin").await, [&format!("{THEIRS}-of-no-team"), "unused"]);
+}
+
+#[tokio::test]
+async fn a_team_reads_a_configuration_without_a_team_but_cannot_change_it() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let listed = read(&app, OURS, "/configurations").await;
+    assert_eq!(
+        (&listed["items"][1]["name"], listed["items"][1]["used_by"].as_array().unwrap().len()),
+        (&json!(SHARED), 1)
+    );
+    let post = app.request(Method::POST, &format!("/api/v1/configurations/{SHARED}/versions")).role(OURS);
+    post.raw("text/yaml", "a: 1").send().await.problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn protected_metrics_refuse_a_team() {
+    let settings = Settings { metrics_need_token: true, ..Settings::default() };
+    let app = TestApp::with_backend(&TwoTeams::without_objects().await.memory, settings);
+    app.request(Method::GET, "/metrics").role(OURS).send().await.problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn a_team_sees_in_its_audit_what_an_administrator_did_to_its_objects() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    send(&app, "admin", Method::PUT, &format!("/groups/{OURS}"), json!({"priority": 5})).await;
+    let newest = &read(&app, OURS, "/audit").await["items"][0];
+    assert_eq!((&newest["actor"], &newest["action"]), (&json!("admin"), &json!("group.put")));
+}
