@@ -11,7 +11,7 @@ use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::{
-    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, StringInterner,
+    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, StringInterner, TEAM_LABEL,
 };
 use ampora_raft::rows::{Row, RowKey};
 use ampora_rest::agents::{
@@ -31,6 +31,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::process::Server;
+use super::teams::team_name;
 
 /// Options of the measurement.
 #[derive(Debug, Args)]
@@ -87,7 +88,7 @@ impl FleetSizes {
         let server = Server::ampora(None, &[]).await?;
         create_groups(&server).await?;
         let home = server.stop().await?;
-        let fleet_bytes = fill_in_subprocess(&home.path().join("data"), agents).await?;
+        let fleet_bytes = fill_in_subprocess(&home.path().join("data"), agents, 0).await?;
         let server = Server::with_home(home, None, &[]).await?;
         // The first list request blocks until the node has built its index of agents.
         let first_page = server.call(sorted_page()).await?;
@@ -181,7 +182,7 @@ fn rows(filter: Option<&str>, sort: &str) -> Call<AgentRowList, AgentListQuery> 
 }
 
 /// Asks for the first page of agents, sorted by name.
-fn sorted_page() -> Call<AgentRowList, AgentListQuery> {
+pub(super) fn sorted_page() -> Call<AgentRowList, AgentListQuery> {
     rows(None, "name").query(&AgentListQuery { labels: Some("env,team".to_owned()), ..AgentListQuery::default() })
 }
 
@@ -197,12 +198,14 @@ fn suggestions(text: &str) -> Request {
 pub(crate) struct Fill {
     path: PathBuf,
     agents: usize,
+    /// The number of teams among which the agents are divided; 0 for none.
+    teams: usize,
 }
 
 impl Fill {
     pub(crate) fn run(&self) -> anyhow::Result<Value> {
         let fleet_bytes = fleet_memory(self.agents)?;
-        write_agents(&self.path, self.agents)?;
+        write_agents(&self.path, self.agents, self.teams)?;
         Ok(json!({"fleet_bytes": fleet_bytes}))
     }
 }
@@ -226,9 +229,9 @@ fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
 /// Writes agents into a data directory. Returns the memory usage, in bytes, of a fleet of this size.
 ///
 /// This runs in a subprocess, because the threads of a store hold its lock for some time after the store is dropped.
-async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
+pub(super) async fn fill_in_subprocess(path: &Path, agents: usize, teams: usize) -> anyhow::Result<u64> {
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
-    command.arg("fill").arg(path).arg(agents.to_string());
+    command.arg("fill").arg(path).args([agents, teams].map(|number| number.to_string()));
     let output = command.output().await?;
     anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let response: Value = serde_json::from_slice(&output.stdout)?;
@@ -236,7 +239,7 @@ async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
 }
 
 /// Adds rows for this number of agents to the store at `path`.
-fn write_agents(path: &Path, agents: usize) -> anyhow::Result<()> {
+fn write_agents(path: &Path, agents: usize, teams: usize) -> anyhow::Result<()> {
     let store = Store::open(path, &StoreOptions::default())?;
     let rows = store.rows();
     let loaded = rows.load()?;
@@ -253,7 +256,8 @@ fn write_agents(path: &Path, agents: usize) -> anyhow::Result<()> {
     }
     all_rows.extend(body_parts);
     all_rows.extend((0..agents).map(|n| {
-        let record = agent_record(n as u128);
+        let mut record = agent_record(n as u128);
+        record.server_labels.extend(n.checked_rem(teams).map(|team| (TEAM_LABEL.into(), team_name(team).into())));
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     }));
     rows.install(&loaded.state, &all_rows)?;
@@ -261,7 +265,7 @@ fn write_agents(path: &Path, agents: usize) -> anyhow::Result<()> {
 }
 
 /// Returns a typical collector: eleven attributes, health, an applied configuration and an effective configuration.
-fn agent_record(n: u128) -> AgentRecord {
+pub(super) fn agent_record(n: u128) -> AgentRecord {
     // spread over the whole range of UIDs, like random ones
     let uid = InstanceUid::from_u128(n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835));
     let attributes = [

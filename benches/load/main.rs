@@ -17,6 +17,7 @@ mod process;
 mod returning;
 mod rolling;
 mod storm;
+mod teams;
 mod throughput;
 
 use std::io::Write;
@@ -50,6 +51,8 @@ enum Benchmark {
     Fleet(fleet::FleetSizes),
     /// How many events are delivered per second of processor time, and how soon on another node?
     Events(events::EventLoad),
+    /// Compares the cost of a team's list, summary and event stream with that of an administrator's without teams.
+    Teams(teams::Teams),
     /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
     Flow(flow::Flow),
     /// Measures clusters of different sizes under the same load.
@@ -58,7 +61,7 @@ enum Benchmark {
     Upgrade(rolling::Upgrade),
     /// Replaces three nodes one by one with empty ones under load. Fails if operators or agents notice.
     Replace(rolling::Replace),
-    /// Write agents into the data directory of a stopped node. Used by `fleet`.
+    /// Write agents into the data directory of a stopped node. Used by `fleet` and `teams`.
     #[command(hide = true)]
     Fill(fleet::Fill),
 }
@@ -74,6 +77,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Storm(storm) => storm.run().await?,
         Benchmark::Fleet(fleet) => fleet.run().await?,
         Benchmark::Events(events) => events.run().await?,
+        Benchmark::Teams(teams) => teams.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
         Benchmark::Upgrade(upgrade) => upgrade.run().await?,

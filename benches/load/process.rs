@@ -167,7 +167,7 @@ impl Server {
     }
 
     async fn metrics(&self) -> anyhow::Result<String> {
-        Ok(self.open(&METRICS.call().request).await?.text().await?)
+        Ok(self.open(&self.node()?.token, &METRICS.call().request).await?.text().await?)
     }
 
     /// Returns the disk space that the data directory takes, in bytes.
@@ -205,15 +205,20 @@ impl Server {
 
     /// Opens an event stream.
     pub(crate) async fn subscribe(&self, kinds: &str) -> anyhow::Result<reqwest::Response> {
+        self.subscribe_as(&self.node()?.token, kinds).await
+    }
+
+    /// Like [`Self::subscribe`], with any API token.
+    pub(crate) async fn subscribe_as(&self, token: &str, kinds: &str) -> anyhow::Result<reqwest::Response> {
         let query = EventsQuery { kinds: Some(kinds.to_owned()), ..EventsQuery::default() };
-        self.open(&STREAM_EVENTS.call().query(&query).request).await
+        self.open(token, &STREAM_EVENTS.call().query(&query).request).await
     }
 
     /// Sends a `GET` whose response is not JSON.
-    async fn open(&self, request: &Request) -> anyhow::Result<reqwest::Response> {
-        let (node, client) = self.node_and_client()?;
+    async fn open(&self, token: &str, request: &Request) -> anyhow::Result<reqwest::Response> {
+        let (_, client) = self.node_and_client()?;
         let url = format!("{}{}", client.base_url(), request.target());
-        Ok(self.http.get(url).bearer_auth(&node.token).send().await?.error_for_status()?)
+        Ok(self.http.get(url).bearer_auth(token).send().await?.error_for_status()?)
     }
 }
 
