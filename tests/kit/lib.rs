@@ -12,12 +12,16 @@ mod nodes;
 mod port;
 pub mod postgres;
 mod process;
+#[cfg(feature = "provider")]
+mod provider;
 mod wait;
 
 #[cfg(feature = "nodes")]
 pub use nodes::*;
 pub use port::free_port;
 pub use process::{Output, Process, memory_bytes};
+#[cfg(feature = "provider")]
+pub use provider::TestProvider;
 pub use rustix::process::Signal;
 pub use wait::{Outcome, Stopwatch, TIMEOUT, TimedOut, Wait, eventually, pause, within};
 

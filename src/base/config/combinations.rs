@@ -36,6 +36,9 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     if let Some(text) = config.backup.problem() {
         report("backup.s3.bucket", text.to_owned());
     }
+    if let Some((key, text)) = config.oidc.problem(config.admin.public_url.is_some()) {
+        report(key, text.to_owned());
+    }
     if config.postgres.read_url.is_some() && config.postgres.url.is_none() {
         let text = "`postgres.read_url` needs `postgres.url`: nothing would be written";
         report("postgres.read_url", text.to_owned());

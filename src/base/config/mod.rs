@@ -32,7 +32,8 @@ pub use self::{
     sections::{
         AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
         HistorySection, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection, NodeSection,
-        OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection, keys,
+        OidcSection, OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection,
+        check_issuer, is_protected, keys,
     },
     target::{TargetNode, locate_admin},
 };

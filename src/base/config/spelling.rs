@@ -17,7 +17,7 @@ const VARIABLE_EDITS_MAX: usize = 2;
 const VARIABLE_CHARS_MIN: usize = 8;
 
 /// Variables that the command line reads directly. They are listed without their `AMPORA_` prefix.
-const COMMAND_LINE_VARIABLES: [&str; 5] = ["URL", "TOKEN", "CONFIG", "CA_FILE", "CLIENT_CERT"];
+const COMMAND_LINE_VARIABLES: [&str; 6] = ["URL", "TOKEN", "CONTEXT", "CONFIG", "CA_FILE", "CLIENT_CERT"];
 
 /// The result of resolving a key path.
 #[derive(Debug, Clone, Copy)]
@@ -56,6 +56,7 @@ const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
     (&["redis*"], NO_BACKPLANE),
     (&["livebus*"], NO_BACKPLANE),
     (&["allowedhosts"], LEGACY_RUNTIME),
+    (&["authentication"], "sign-in is set by `oidc.*`, and roles by `ampora role-bindings`"),
     (&["detailederrors"], LEGACY_RUNTIME),
     (&["kestrel"], LEGACY_RUNTIME),
     (&["logging"], "logs are set by `log.level` and `log.format`"),
@@ -74,7 +75,13 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
     let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
     let normalized: Vec<&str> = normalized.iter().map(String::as_str).collect();
     match normalized.as_slice() {
-        ["connectionstrings"] => return ResolvedKey::Section,
+        ["authentication"] | ["authentication", "oidc"] | ["connectionstrings"] => return ResolvedKey::Section,
+        ["authentication", "oidc", name] => {
+            let name = if *name == "authority" { "issuer" } else { name };
+            if let key @ ResolvedKey::Key(_) = resolve(&["oidc", name]) {
+                return key;
+            }
+        }
         ["connectionstrings", "ampora"] => return ResolvedKey::Connection(LegacyDatabase::Primary),
         ["connectionstrings", "amporaread"] => {
             return ResolvedKey::Connection(LegacyDatabase::ReadReplica);
@@ -87,7 +94,7 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
 
 /// Returns whether variables of this section are also accepted without the `AMPORA_` prefix.
 pub(super) fn is_legacy_section(section: &str) -> bool {
-    ["opamp", "dispatch", "connectionstrings"].contains(&section.to_lowercase().as_str())
+    ["opamp", "dispatch", "authentication", "connectionstrings"].contains(&section.to_lowercase().as_str())
 }
 
 /// Builds the error message for an unknown path. It suggests the closest match, or lists the valid names if none is

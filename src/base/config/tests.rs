@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use super::*;
 
+mod oidc;
 mod proxies;
 mod seeds;
 

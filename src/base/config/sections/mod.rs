@@ -5,6 +5,7 @@ mod fleet;
 mod history;
 mod listeners;
 mod node;
+mod oidc;
 mod opamp;
 mod secrets;
 
@@ -16,6 +17,7 @@ pub use self::{
     history::{AuditSection, HistorySection, LiveSection, PostgresSection, PostgresTls},
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
     node::{LogFormat, LogSection, NodeSection},
+    oidc::{OidcSection, check_issuer, is_protected},
     opamp::{Auth, OpampSection},
     secrets::SecretsSection,
 };
@@ -30,6 +32,8 @@ section! {
         opamp: OpampSection => OpampSection::keys();
         /// Keys under `admin`: REST, dashboard, health and metrics.
         admin: AdminSection => AdminSection::keys();
+        /// Keys under `oidc`: the identity provider.
+        oidc: OidcSection => OidcSection::keys();
         /// Keys under `peer`: the listener for other nodes.
         peer: PeerSection => PeerSection::keys();
         /// Keys under `metrics`.
