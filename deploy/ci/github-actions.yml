@@ -1,7 +1,11 @@
 # Keeps a cluster in line with the directory `fleet`. Copy this file to .github/workflows/ampora.yml.
-# It needs a runner that has `ampora` and reaches the admin listener, the variable AMPORA_URL, and two secrets:
-# AMPORA_VIEWER_TOKEN in the repository, and AMPORA_OPERATOR_TOKEN in the environment `production`. Restrict that environment to
-# the branch `main`, so that a pull request cannot change the fleet.
+# It needs a runner that has `ampora` and reaches the admin listener, and the variable AMPORA_URL. It needs no secret: each job
+# presents its own JWT. An administrator gives the jobs their roles, with the ID of your repository (`gh api repos/OWNER/NAME --jq .id`):
+#
+#   ampora role-bindings put review --role viewer --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
+#     --claim repository_id=4711
+#   ampora role-bindings put deploy --role operator --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
+#     --claim repository_id=4711 --claim ref=refs/heads/main --claim environment=production
 name: ampora
 
 on:
@@ -13,6 +17,7 @@ on:
 
 permissions:
   contents: read
+  id-token: write
 
 # One run at a time for each branch. A running one is not cancelled.
 concurrency: ampora-${{ github.ref }}
@@ -22,14 +27,24 @@ env:
 
 jobs:
   preview:
-    # Pull requests from forks get no secrets.
+    # Pull requests from forks get no JWT.
     if: github.event.pull_request.head.repo.full_name == github.repository
     runs-on: self-hosted
     steps:
       - uses: actions/checkout@v5
-      - run: ampora apply -f fleet --prune --max-affected 500 --dry-run
+      - id: jwt
+        uses: actions/github-script@v8
+        with:
+          script: return core.getIDToken(process.env.AMPORA_URL)
+          result-encoding: string
+      - name: Show the diff in the summary of the run
+        # With an explicit shell, a failure inside a pipe fails the step.
+        shell: bash
+        run: |
+          echo '```diff' >> "$GITHUB_STEP_SUMMARY"
+          ampora apply -f fleet --prune --max-affected 500 --dry-run | tee -a "$GITHUB_STEP_SUMMARY"
         env:
-          AMPORA_TOKEN: ${{ secrets.AMPORA_VIEWER_TOKEN }}
+          AMPORA_TOKEN: ${{ steps.jwt.outputs.result }}
 
   apply:
     if: github.event_name == 'push'
@@ -37,6 +52,11 @@ jobs:
     environment: production
     steps:
       - uses: actions/checkout@v5
+      - id: jwt
+        uses: actions/github-script@v8
+        with:
+          script: return core.getIDToken(process.env.AMPORA_URL)
+          result-encoding: string
       - run: ampora apply -f fleet --prune --max-affected 500 --comment "$GITHUB_SHA"
         env:
-          AMPORA_TOKEN: ${{ secrets.AMPORA_OPERATOR_TOKEN }}
+          AMPORA_TOKEN: ${{ steps.jwt.outputs.result }}

@@ -1,16 +1,27 @@
 # Keeps a cluster in line with the directory `fleet`. Copy these jobs to .gitlab-ci.yml.
-# They need a runner with the tag `ampora` that has the program and reaches the admin listener, the variable AMPORA_URL, and the
-# masked variables AMPORA_VIEWER_TOKEN and AMPORA_OPERATOR_TOKEN. Protect the latter, so that a merge request cannot change the fleet.
+# They need a runner with the tag `ampora` that has the program and reaches the admin listener, and the variable AMPORA_URL. They need
+# no secret: each job presents its own JWT. An administrator gives the jobs their roles, with your GitLab and the ID of your project:
+#
+#   ampora role-bindings put review --role viewer --issuer https://gitlab.com --audience "$AMPORA_URL" \
+#     --claim project_id=4711
+#   ampora role-bindings put deploy --role operator --issuer https://gitlab.com --audience "$AMPORA_URL" \
+#     --claim project_id=4711 --claim ref_path=refs/heads/main --claim ref_protected=true --claim pipeline_source=push
 preview:
   stage: test
   tags: [ampora]
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
       changes: ["fleet/**/*"]
-  variables:
-    AMPORA_TOKEN: $AMPORA_VIEWER_TOKEN
+  id_tokens:
+    AMPORA_TOKEN:
+      aud: $AMPORA_URL
   script:
-    - ampora apply -f fleet --prune --max-affected 500 --dry-run
+    - set -o pipefail
+    - ampora apply -f fleet --prune --max-affected 500 --dry-run | tee fleet-diff.txt
+  # The merge request links to the diff.
+  artifacts:
+    expose_as: Changes to the fleet
+    paths: [fleet-diff.txt]
 
 apply:
   stage: deploy
@@ -19,9 +30,10 @@ apply:
   # One job at a time.
   resource_group: ampora
   rules:
-    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
       changes: ["fleet/**/*"]
-  variables:
-    AMPORA_TOKEN: $AMPORA_OPERATOR_TOKEN
+  id_tokens:
+    AMPORA_TOKEN:
+      aud: $AMPORA_URL
   script:
     - ampora apply -f fleet --prune --max-affected 500 --comment "$CI_COMMIT_SHA"

@@ -457,6 +457,15 @@ pub enum Rejection {
     /// A group would have both `team` and `teams`.
     #[error("group {0} has a team, so it cannot admit the agents of other teams")]
     GroupHasTeam(Arc<str>),
+    /// The role binding does not exist.
+    #[error("there is no role binding {0}")]
+    UnknownRoleBinding(Arc<str>),
+    /// No person has this id.
+    #[error("there is no person {0}")]
+    UnknownPerson(Arc<str>),
+    /// The name belongs to another account of the same provider.
+    #[error("another account has already signed in as {0}; an administrator can remove that person")]
+    PersonNameTaken(Arc<str>),
 }
 
 /// Why a change to the link to another cluster was rejected.

@@ -45,7 +45,7 @@ pub struct Entry {
 /// The origin of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The name of the token, or `node:<id>` for proposals of the system.
+    /// The name of the person or of the token, or `node:<id>` for proposals of the system.
     pub actor: Arc<str>,
     /// The team of the actor. The proposal is rejected unless it stays inside that team.
     pub team: Option<Arc<str>>,
@@ -223,6 +223,10 @@ proposals! {
     NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
     PutTeam(PutTeam) in teams::put_team,
     DeleteTeam(DeleteTeam) in teams::delete_team,
+    PutRoleBinding(PutRoleBinding) in people::put_role_binding,
+    DeleteRoleBinding(DeleteRoleBinding) in people::delete_role_binding,
+    SignInPerson(SignInPerson) in people::sign_in_person,
+    DeletePerson(DeletePerson) in people::delete_person,
 }
 
 impl Proposal {

@@ -4,6 +4,7 @@ mod cluster;
 mod enroll;
 mod history;
 pub(crate) mod live;
+mod provider;
 mod request;
 mod rollouts;
 mod rows;
@@ -300,6 +301,7 @@ impl TestApp {
                 expires_at_wall: None,
                 created_by: None,
                 team: None,
+                owner: None,
             },
         }));
     }

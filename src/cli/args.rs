@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
-use super::client::args::ClientCommand;
-use super::client::{CollectorArgs, DemoArgs};
+use super::client::args::{ClientCommand, ResourceArgs};
+use super::client::{CollectorArgs, ContextCommand, DemoArgs, LoginArgs};
 use super::simulate::SimulateCommand;
 
 /// Control plane for fleets of telemetry agents that speak OpAMP.
@@ -76,7 +76,8 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
 const REGION_COMMANDS: [&str; 5] = ["status", "agents", "flow", "groups", "rollouts"];
 
 /// The clap ids of the options that select a node and authenticate to it.
-const CONNECTION_OPTIONS: [&str; 7] = ["url", "token", "ca_file", "client_cert", "config", "data_dir", "set"];
+const CONNECTION_OPTIONS: [&str; 8] =
+    ["context", "url", "token", "ca_file", "client_cert", "config", "data_dir", "set"];
 
 /// The subcommands of `ampora`.
 #[derive(Debug, Subcommand)]
@@ -111,6 +112,19 @@ Examples:
     /// Simulate agents, for trials and load tests
     #[command(subcommand)]
     Simulate(SimulateCommand),
+    /// Sign in through the browser, and make that cluster the current context
+    #[command(after_help = "\
+The context is named after the host, or by --context. It also keeps --ca-file and --client-cert.
+
+Examples:
+  ampora login https://ampora.example.com --context prod
+  ampora login
+  ampora login https://ampora.example.com --paste")]
+    Login(LoginArgs),
+    /// End the session of a context, and forget its token
+    Logout(ConnectionArgs),
+    /// List the clusters that `ampora login` has saved, and choose the current one
+    Context(ResourceArgs<ContextCommand>),
     /// Commands for a running node
     #[command(flatten)]
     Client(ClientCommand),
@@ -183,6 +197,9 @@ impl ConnectionArgs {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Connection and output")]
 pub struct ClientArgs {
+    /// Cluster that `ampora login` has saved [default: the current context] [env: `AMPORA_CONTEXT`]
+    #[arg(long, value_name = "NAME", global = true)]
+    pub context: Option<String>,
     /// Admin address of the node [default: `admin.listen` of the configuration] [env: `AMPORA_URL`]
     #[arg(long, value_name = "URL", global = true)]
     pub url: Option<String>,
@@ -208,6 +225,7 @@ pub struct ClientArgs {
 impl ClientArgs {
     fn or(self, leading: Self) -> Self {
         Self {
+            context: self.context.or(leading.context),
             url: self.url.or(leading.url),
             region: self.region.or(leading.region),
             token: self.token.or(leading.token),

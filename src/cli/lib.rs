@@ -43,6 +43,13 @@ pub struct ProcessContext {
     pub is_output_terminal: bool,
 }
 
+impl ProcessContext {
+    /// Returns the value of an environment variable, unless it is empty.
+    fn variable(&self, name: &str) -> Option<&str> {
+        self.environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+}
+
 /// Runs nodes for `serve` and `demo`. The crate `ampora` implements it, so that this crate builds without the server.
 pub trait Server {
     /// Runs `ampora serve` until the node stops.
@@ -160,6 +167,9 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
             source_args_only(leading_args)?;
             simulate::agents(args)
         }
+        Command::Login(args) => client::login(args, leading_args, process),
+        Command::Logout(args) => client::logout(args.or(leading_args), process),
+        Command::Context(args) => client::context(args.command, &args.connection.or(leading_args), process),
         Command::Client(command) => client::run(command, leading_args, process),
     }
 }
@@ -170,7 +180,7 @@ fn source_args_only(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError
     if leading_args.client == ClientArgs::default() {
         Ok(leading_args.source)
     } else {
-        Err(CliError::Usage("--url, --token and --output only apply to commands that connect to a node"))
+        Err(CliError::Usage("--context, --url, --token and --output only apply to commands that connect to a node"))
     }
 }
 

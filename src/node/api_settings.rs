@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ampora_api::Dashboard;
 use ampora_api::http::hosts::Hosts;
+use ampora_api::http::settings::RelyingParty;
 use ampora_base::config::{Auth, Config};
 
 pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api::http::settings::Settings {
@@ -20,6 +21,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         hosts: allowed_hosts(config),
         public_url: config.admin.public_url.clone(),
         proxy_auth: config.admin.proxy_auth,
+        relying_party: config.admin.public_url.as_ref().and_then(|url| RelyingParty::new(&config.oidc, url)),
         opamp_path: config.opamp.path.clone(),
         opamp_tls: config.opamp.tls.is_configured(),
         dashboard,

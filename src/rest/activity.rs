@@ -15,7 +15,7 @@ endpoints! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct ActivityQuery {
-    /// The exact name of the actor's token.
+    /// The exact name of the actor.
     #[param(example = "admin")]
     pub actor: Option<String>,
     /// The part of `action` before the dot.
@@ -41,7 +41,7 @@ pub struct ActivityList {
 pub struct Activity {
     /// The action, such as `group.put`.
     pub action: Arc<str>,
-    /// The name of the actor's token; null for fleet events.
+    /// The person, or else the name of the token or the subject of the JWT; null for fleet events.
     pub actor: Option<Arc<str>>,
     /// The state after the change. Only for admins.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -17,7 +17,7 @@ endpoints! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AuditQuery {
-    /// The exact name of the actor's token.
+    /// The exact name of the actor.
     #[param(example = "admin")]
     pub actor: Option<String>,
     /// The exact action.
@@ -57,7 +57,7 @@ pub enum AuditItem {
 pub struct AuditRecord {
     /// The action, such as `group.put`.
     pub action: Arc<str>,
-    /// The name of the actor's token.
+    /// The person, or else the name of the token or the subject of the JWT.
     pub actor: Arc<str>,
     /// The state after the change. Bodies are represented by their hashes.
     pub after: Value,
@@ -81,8 +81,8 @@ pub struct AuditRecord {
     pub seq: u64,
     /// The affected resource.
     pub target: Arc<str>,
-    /// The ID of the actor's token, taken from the part of `request_id` after `@`; null if no
-    /// operator made the change. It is not hashed separately.
+    /// The ID of the actor's token or person, or `binding:NAME` for a JWT. It is taken from the part of `request_id`
+    /// after `@`, and is not hashed separately; null if no operator made the change.
     pub token_id: Option<String>,
 }
 

@@ -188,7 +188,7 @@ pub struct Part {
 }
 
 /// Distinguishes a null field from an absent one.
-fn deserialize_present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub(crate) fn deserialize_present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)

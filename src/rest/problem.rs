@@ -120,6 +120,8 @@ codes! {
     InvalidYaml = "invalid_yaml", UNPROCESSABLE_ENTITY, false, "the file is not valid YAML";
     /// The invitation has expired, was used or removed, or is from this cluster.
     InvitationRefused = "invitation_refused", CONFLICT, false, "the invitation cannot be accepted";
+    /// The identity provider, or the issuer of a JWT, does not answer as it should. The node's log states the reason.
+    IssuerUnavailable = "issuer_unavailable", BAD_GATEWAY, true, "the issuer cannot be reached";
     /// The other cluster rejected this node; `detail` gives the reason.
     JoinRefused = "join_refused", CONFLICT, false, "the cluster rejected this node";
     /// The agent does not announce the capability that the action requires.
@@ -164,6 +166,8 @@ codes! {
     PeerListenerClosed = "peer_listener_closed", CONFLICT, false, "other nodes cannot reach this one";
     /// No member of the other cluster is reachable.
     PeerUnreachable = "peer_unreachable", BAD_GATEWAY, true, "the other cluster cannot be reached";
+    /// No person has this ID.
+    PersonNotFound = "person_not_found", NOT_FOUND, false, "no such person";
     /// The resource changed since it was read.
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.
@@ -183,6 +187,8 @@ codes! {
     /// The selector of a group uses a key that is reserved for filters, such as `state`. Write `reported.KEY` or
     /// `server.KEY` for a label of that name.
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
+    /// No role binding has this name.
+    RoleBindingNotFound = "role_binding_not_found", NOT_FOUND, false, "no such role binding";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
     /// The group has an open rollout. Wait for it, roll it back, or name it in `replaces`.

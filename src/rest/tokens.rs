@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::groups::deserialize_present;
 use crate::paging::PageQuery;
 
 endpoints! {
@@ -29,9 +30,14 @@ named_enum! {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
-    /// The name that identifies the actor in logs and audit records.
+    /// The name. Without an owner, it identifies the actor in logs and audit records.
     #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
     pub name: String,
+    /// The person as whom the token counts, or null for the token of a program. By default, it is the person who makes
+    /// this request.
+    #[serde(default, deserialize_with = "deserialize_present", skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub owner: Option<Option<String>>,
     pub role: Role,
     /// The lifetime in seconds. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
@@ -55,12 +61,14 @@ pub struct Token {
     /// The number of browsers that are signed in with the token.
     pub browser_sessions: usize,
     pub created_at: String,
-    /// The name of the creator's token; null for the initial token.
+    /// The actor that created the token; null for the initial token.
     pub created_by: Option<Arc<str>>,
     pub expired: bool,
     pub expires_at: Option<String>,
     pub id: Arc<str>,
     pub name: Arc<str>,
+    /// The person as whom the token counts; null for the token of a program.
+    pub owner: Option<Arc<str>>,
     pub role: Role,
     /// The secret. Returned only on creation, and not when the request is replayed.
     #[serde(skip_serializing_if = "Option::is_none")]

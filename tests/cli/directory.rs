@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use ampora_rest::configurations::SHOW_VERSION;
-use ampora_test_kit::{Node, Output, eventually};
+use ampora_test_kit::{Node, Output, TestProvider, eventually, source};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::{CAPABLE, assert_contains, connect_agent, json, run_line, run_with_input};
@@ -264,18 +265,36 @@ fn an_export_gives_another_cluster_the_same_pinned_versions_and_content_types() 
 }
 
 #[test]
-fn the_commands_of_the_ci_examples_work() {
-    let (node, fleet) = (AMPORA.start(&[]), directory(&[]));
-    let viewer = viewer_option(&node);
-    for example in [include_str!("../../deploy/ci/github-actions.yml"), include_str!("../../deploy/ci/gitlab-ci.yml")] {
-        let commands = example.lines().filter_map(|line| line.split_once("ampora apply -f fleet"));
-        let [review, deploy] = commands.map(|(_, options)| options).collect::<Vec<_>>()[..] else {
+fn the_ci_examples_work_with_the_jwts_of_their_jobs() {
+    let (node, issuer) = (AMPORA.start(&[]), TestProvider::start());
+    apply(&node, directory(&[]), "").ok();
+    // The claims are those of GitHub and of GitLab together.
+    let review = json!({"aud": "fleet", "repository_id": "4711", "project_id": "4711", "sub": "job-1"});
+    let deploy = json!({
+        "aud": "fleet", "repository_id": "4711", "project_id": "4711", "sub": "job-2", "environment": "production",
+        "ref": "refs/heads/main", "ref_path": "refs/heads/main", "ref_protected": "true", "pipeline_source": "push",
+    });
+    let [review, deploy] = [review, deploy].map(|claims| format!("--token {}", issuer.jwt(&claims)));
+    for (name, real_issuer) in
+        [("github-actions", "https://token.actions.githubusercontent.com"), ("gitlab-ci", "https://gitlab.com")]
+    {
+        let example = fs::read_to_string(source(&format!("deploy/ci/{name}.yml"))).unwrap();
+        assert!(!example.contains("secrets."), "{name} needs a stored secret");
+        let example = example.replace("\\\n#", "").replace("\"$AMPORA_URL\"", "fleet");
+        for binding in example.lines().filter_map(|line| line.strip_prefix("#   ampora ")) {
+            run_line(&node, binding).ok();
+            run_line(&node, &binding.replace(real_issuer, &issuer.url)).ok();
+        }
+        let commands = example.lines().filter_map(|line| line.split_once("ampora apply -f fleet")?.1.split('|').next());
+        let [dry_run, real_run] = commands.collect::<Vec<_>>()[..] else {
             panic!("expected two commands");
         };
-        apply(&node, &fleet, &format!("{review} {viewer}")).ok();
-        apply(&node, &fleet, deploy).ok();
+        let fleet = directory(&[("configurations/edge.yaml", &format!("source: {name}\n"))]);
+        assert_contains(&apply(&node, &fleet, &format!("{dry_run} {review}")).ok(), &[&format!("+source: {name}")]);
+        assert_contains(&apply(&node, &fleet, &format!("{real_run} {review}")).failed(1), &["forbidden"]);
+        apply(&node, &fleet, &format!("{real_run} {deploy}")).ok();
     }
-    assert_contains(&run_line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
+    assert_contains(&run_line(&node, "configs versions edge").ok(), &["GITHUB_SHA", "job-2"]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod fleet;
 mod flow;
 mod hashes;
 mod housekeeping;
+mod login;
 mod node_discovery;
 mod parts;
 mod resources;

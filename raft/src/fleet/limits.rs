@@ -196,6 +196,18 @@ pub const OPS_PROPOSED_MAX: usize = 400;
 /// The maximum number of API tokens.
 pub const TOKENS_MAX: usize = 10_000;
 
+/// The maximum number of role bindings. Every request of a person or with a JWT reads them all.
+pub const ROLE_BINDINGS_MAX: usize = 1_000;
+
+/// The maximum number of claims in a role binding.
+pub const BINDING_CLAIMS_MAX: usize = 8;
+
+/// The maximum number of people who have signed in at the identity provider.
+pub const PEOPLE_MAX: usize = 10_000;
+
+/// The maximum encoded size of a person. The claims take most of it.
+pub const PERSON_BYTES_MAX: usize = 16 * 1024;
+
 /// The maximum number of enrollment tokens.
 pub const ENROLLMENT_TOKENS_MAX: usize = 10_000;
 

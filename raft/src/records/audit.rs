@@ -30,7 +30,7 @@ pub struct AuditRecord {
     pub at: WallTime,
     /// Deadline time, for retention.
     pub deadline_time: DeadlineTime,
-    /// The name of the token that the operator used.
+    /// The operator's name, or the name of a token without an owner.
     pub actor: Arc<str>,
     /// The client's address; empty if unknown.
     pub from: Arc<str>,

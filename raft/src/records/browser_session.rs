@@ -1,12 +1,14 @@
 //! Browser sessions and login links of the dashboard. Only the hashes of their secrets are stored.
+//!
+//! Their *holder* is an API token or a person. A command line that `ampora login` has signed in has such a session too.
 
 use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of browser sessions per token. Above the limit, the oldest is evicted.
+/// The maximum number of browser sessions per holder. Above the limit, the oldest is evicted.
 const SESSIONS_MAX: usize = 20;
 
-/// The maximum number of unused login links per token. Above the limit, the oldest is evicted.
+/// The maximum number of unused login links per holder. Above the limit, the oldest is evicted.
 const LINKS_MAX: usize = 20;
 
 /// A browser that is signed in.
@@ -34,7 +36,7 @@ pub struct LoginLink {
     pub parent: Option<[u8; 32]>,
 }
 
-/// A change to the browser sessions of a token. New variants must be added at the end.
+/// A change to the browser sessions of a holder. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrowserChange {
     /// Starts a session.
@@ -52,7 +54,7 @@ pub enum BrowserChange {
     SignOut([u8; 32]),
 }
 
-/// The browser sessions and login links of one API token, oldest first.
+/// The browser sessions and login links of one holder, oldest first.
 ///
 /// In the fleet, all times are deadline time. Expired items are ignored, and removed with the next change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

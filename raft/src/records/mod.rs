@@ -28,9 +28,11 @@ mod log_progress;
 mod member_note;
 mod node;
 mod peer;
+mod person;
 mod recipe;
 mod region;
 mod release;
+mod role_binding;
 mod rollout;
 mod rollout_plan;
 mod secret;
@@ -68,9 +70,11 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
+pub use person::{Person, PersonName};
 pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables};
+pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
     StageProgress, StageState,

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::PersonName;
 use crate::ids::NodeId;
 
 /// The id of a token that a node creates itself starts with this prefix. Other ids are random hexadecimal numbers.
 const NODE_PREFIX: &str = "admin-";
 
-/// The permissions of a token. Each role includes the previous ones.
+/// The permissions of a caller. Each role includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Can read.
@@ -39,7 +40,7 @@ impl Token {
 pub struct Token {
     /// The id. It is not secret.
     pub id: Arc<str>,
-    /// The name. It is displayed, and recorded as the actor of changes.
+    /// The name. It is displayed, and recorded as the actor of changes if the token has no owner.
     pub name: Arc<str>,
     /// The permissions.
     pub role: Role,
@@ -55,4 +56,6 @@ pub struct Token {
     pub expires_at_wall: Option<WallTime>,
     /// The actor that created the token; set by `apply`. It is `None` for tokens that nodes create themselves.
     pub created_by: Option<Arc<str>>,
+    /// The person as whom the token counts; `None` for the token of a program.
+    pub owner: Option<PersonName>,
 }

@@ -58,6 +58,9 @@ impl From<Rejection> for Problem {
                 return Problem::at(Code::ValidationFailed, &**pointer, detail);
             }
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
+            Rejection::UnknownRoleBinding(_) => Code::RoleBindingNotFound,
+            Rejection::UnknownPerson(_) => Code::PersonNotFound,
+            Rejection::PersonNameTaken(_) => Code::Forbidden,
             Rejection::Region(rejection) => region_code(rejection),
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use ampora_oidc::RelyingParty;
+
 use crate::Dashboard;
 use crate::http::hosts::Hosts;
 
@@ -31,6 +33,8 @@ pub struct Settings {
     pub public_url: Option<String>,
     /// `admin.proxy_auth`.
     pub proxy_auth: bool,
+    /// `oidc.*`; `None` if no identity provider is configured.
+    pub relying_party: Option<RelyingParty>,
     /// `opamp.path`.
     pub opamp_path: String,
     /// Whether the OpAMP listener uses TLS.
@@ -55,6 +59,7 @@ impl Default for Settings {
             hosts: Hosts::default(),
             public_url: None,
             proxy_auth: false,
+            relying_party: None,
             opamp_path: "/v1/opamp".to_owned(),
             opamp_tls: false,
             dashboard: Dashboard::default(),

@@ -15,8 +15,10 @@ pub(crate) mod flow;
 pub(crate) mod gauges;
 pub(crate) mod groups;
 pub(crate) mod onboarding;
+pub(crate) mod people;
 pub(crate) mod probes;
 pub(crate) mod regions;
+pub(crate) mod role_bindings;
 pub(crate) mod rollouts;
 pub(crate) mod secret_guessing;
 pub(crate) mod secrets;
@@ -40,6 +42,8 @@ pub(crate) const ALL: &[Resource] = &[
     activity::RESOURCE,
     audit::RESOURCE,
     teams::RESOURCE,
+    role_bindings::RESOURCE,
+    people::RESOURCE,
     tokens::RESOURCE,
     enrollment_tokens::RESOURCE,
     onboarding::RESOURCE,

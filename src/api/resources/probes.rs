@@ -44,7 +44,7 @@ fn routes() -> Vec<Route> {
         Route::new(METRICS, Access::Open, metrics)
             .description("With `metrics.auth: token`, a token of any role and without a team is required.")
             .response_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
-            .errors(&[Code::Forbidden, Code::TooManyAttempts, Code::Unauthenticated]),
+            .errors(&[Code::Forbidden, Code::IssuerUnavailable, Code::TooManyAttempts, Code::Unauthenticated]),
     ]
 }
 
@@ -101,8 +101,8 @@ fn anonymize(reason: &str) -> String {
     parts.collect()
 }
 
-async fn metrics(State(api): State<Api>, request: Request) -> Result<Response, Problem> {
-    if api.settings.metrics_need_token && auth::identify(&api, &request)?.team.is_some() {
+async fn metrics(State(api): State<Api>, mut request: Request) -> Result<Response, Problem> {
+    if api.settings.metrics_need_token && auth::authenticate(&api, &mut request).await?.team.is_some() {
         return Err(Problem::new(Code::Forbidden, "the metrics concern the whole cluster, and the caller has a team"));
     }
     crate::resources::gauges::sample(&api).await;

@@ -23,9 +23,7 @@ use axum::routing::{MethodFilter, MethodRouter, get, on};
 use http::{Method, Uri};
 
 use crate::Api;
-use crate::http::auth::ticket::Ticket;
 use crate::http::auth::{self, Access, Caller};
-use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::{self, RequestPermit};
 use crate::http::resource::Resource;
@@ -131,11 +129,7 @@ async fn guard(State((api, rules)): State<(Api, Rules)>, mut request: Request, n
         return next.run(request).await;
     };
     let role = if rules.has_open_dry_run && is_dry_run(request.uri()) { Role::Viewer } else { role };
-    let client = request.extensions().get::<ClientAddr>().copied();
-    if let Some((ticket, client)) = Ticket::from_cookie(&api, request.headers()).zip(client) {
-        ticket.catch_up(&api, client).await;
-    }
-    let caller = match auth::identify(&api, &request) {
+    let caller = match auth::authenticate(&api, &mut request).await {
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
@@ -166,7 +160,7 @@ const DOCS_REDIRECTS: [&str; 4] = ["/api", "/api/", "/api/v1", "/api/v1/"];
 
 /// Handles paths without a route, including the files of the dashboard. Only authenticated callers learn that a path
 /// does not exist.
-async fn not_found(State(api): State<Api>, request: Request) -> Response {
+async fn not_found(State(api): State<Api>, mut request: Request) -> Response {
     let path = request.uri().path();
     if request.method() == Method::GET && DOCS_REDIRECTS.contains(&path) {
         return Redirect::temporary("/api/docs").into_response();
@@ -176,9 +170,9 @@ async fn not_found(State(api): State<Api>, request: Request) -> Response {
     {
         return file;
     }
-    match auth::identify(&api, &request) {
+    match auth::authenticate(&api, &mut request).await {
         Err(problem) => problem,
-        Ok(_) => Problem::new(Code::NotFound, format_args!("the path {path} does not exist")),
+        Ok(_) => Problem::new(Code::NotFound, format_args!("the path {} does not exist", request.uri().path())),
     }
     .into_response()
 }
@@ -191,12 +185,12 @@ static OPEN_PATHS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
 });
 
 /// Handles unsupported methods. Except on the paths of probes and documentation, the caller is authenticated first.
-async fn method_not_allowed(State(api): State<Api>, request: Request) -> Problem {
+async fn method_not_allowed(State(api): State<Api>, mut request: Request) -> Problem {
     let path = request_layer::matched_path(&request).unwrap_or_else(|| request.uri().path());
     if OPEN_PATHS.contains(path) {
         return wrong_method_problem(&request);
     }
-    match auth::identify(&api, &request) {
+    match auth::authenticate(&api, &mut request).await {
         Err(problem) => problem,
         Ok(_) => wrong_method_problem(&request),
     }

@@ -63,6 +63,7 @@ pub fn renew(
         expires_at_wall: None,
         created_by: None,
         team: None,
+        owner: None,
     }))
 }
 

@@ -8,7 +8,8 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
-    regions::RegionsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, teams::TeamsCommand,
+    people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
+    secrets::SecretsCommand, teams::TeamsCommand,
     times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
@@ -61,6 +62,10 @@ Examples:
     Audit(ResourceArgs<AuditCommand>),
     /// Share the fleet among teams that see only their own part
     Teams(ResourceArgs<TeamsCommand>),
+    /// Give roles to people who sign in at the identity provider, and to CI jobs
+    RoleBindings(ResourceArgs<RoleBindingsCommand>),
+    /// List the people who have signed in, and end their sessions
+    People(ResourceArgs<PeopleCommand>),
     /// Manage the access tokens of people and programs
     Tokens(ResourceArgs<TokensCommand>),
     /// Manage the tokens with which agents enroll
@@ -107,6 +112,8 @@ impl ClientCommand {
             Self::Regions(resource) => &mut resource.connection,
             Self::Audit(resource) => &mut resource.connection,
             Self::Teams(resource) => &mut resource.connection,
+            Self::RoleBindings(resource) => &mut resource.connection,
+            Self::People(resource) => &mut resource.connection,
             Self::Tokens(resource) => &mut resource.connection,
             Self::Enrollment(resource) => &mut resource.connection,
             Self::Backup(resource) => &mut resource.connection,

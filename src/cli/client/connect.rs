@@ -1,4 +1,4 @@
-//! Resolves the node's URL and the credentials from options, the environment, and the local node
+//! Resolves the node's URL and the credentials from options, the environment, a context, and the local node
 //! configuration, in that order.
 
 use std::fs::File;
@@ -11,8 +11,9 @@ use ampora_rest::client::CallError;
 use ampora_storage::store;
 use url::Url;
 
+use super::contexts::file::{Context, Contexts};
 use super::error::ClientError;
-use crate::args::ConnectionArgs;
+use crate::args::{ClientArgs, ConnectionArgs, SourceArgs};
 use crate::{CliError, ProcessContext, sources};
 
 /// Maximum size of a token file.
@@ -20,6 +21,9 @@ const TOKEN_FILE_BYTES_MAX: u64 = 4096;
 
 /// The data directory of the system service, as in `deploy/systemd/ampora.service`.
 const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
+
+/// The start of the text that names a context as the source of a token.
+pub(super) const CONTEXT_SOURCE: &str = "the context ";
 
 /// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
@@ -52,14 +56,48 @@ pub(super) enum TokenLookup {
 }
 
 /// Determines the node's URL, the API token and the TLS settings.
-///
-/// The local configuration is loaded only if necessary, so that an error in it does not block access to a remote node.
 pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
     reject_region(&connection)?;
-    let env_var = |name: &str| {
-        let value = process.environment.get(name);
-        value.filter(|value| !value.is_empty()).cloned()
+    let names_node = connection.client.url.is_some() || connection.source != SourceArgs::default();
+    if names_node && connection.client.context.is_some() {
+        return Err(CliError::Usage("--context excludes --url, --config, --data-dir and --set"));
+    }
+    // A token without an address is meant for the local node, and must not go to the cluster of a context.
+    let variables = ["AMPORA_URL", "AMPORA_TOKEN", "AMPORA_CONFIG", "AMPORA_NODE__DATA_DIR"];
+    let is_explicit = names_node
+        || connection.client.token.is_some()
+        || variables.iter().any(|name| process.variable(name).is_some());
+    if connection.client.context.is_some() || !is_explicit {
+        let contexts = Contexts::load(process)?;
+        if let Some(name) = contexts.chosen(connection.client.context.as_deref(), process) {
+            return Ok(from_context(name, contexts.get(name)?, connection.client.clone())?);
+        }
+    }
+    find_without_context(connection, process)
+}
+
+/// Returns the settings of a context. Options override its token and its files.
+pub(super) fn from_context(name: &str, context: &Context, options: ClientArgs) -> Result<ClientSettings, ClientError> {
+    let from = format!("{CONTEXT_SOURCE}{name}");
+    let token = match (&options.token, &context.token) {
+        (Some(text), _) => parse_token(text, "--token")?,
+        (None, Some(text)) => parse_token(text, &from)?,
+        (None, None) => TokenLookup::Missing { searched: vec![format!("{from} is signed out")] },
     };
+    Ok(ClientSettings {
+        url: parse_url(&context.url, &from)?,
+        token,
+        trust: options
+            .ca_file
+            .or_else(|| context.ca_file.clone())
+            .map_or(ServerTrust::System, ServerTrust::Authorities),
+        identity: options.client_cert.or_else(|| context.client_cert.clone()),
+    })
+}
+
+/// The local configuration is loaded only if necessary, so that an error in it does not block access to a remote node.
+fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
+    let env_var = |name: &str| process.variable(name).map(str::to_owned);
     let explicit_url = match (connection.client.url, env_var("AMPORA_URL")) {
         (Some(url), _) => Some(parse_url(&url, "--url")?),
         (None, Some(url)) => Some(parse_url(&url, "AMPORA_URL")?),
@@ -166,7 +204,7 @@ fn is_remote(url: &Url) -> bool {
 }
 
 /// Parses and validates the URL of a node. `from` names the source of the text, for error messages.
-fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
+pub(super) fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
     let usage_error = |reason: &str| ClientError::Usage(format!("{from}: {reason}, found `{text}`"));
     let expected = "expected an address such as http://127.0.0.1:4321";
     let url = Url::parse(text).map_err(|_| usage_error(expected))?;

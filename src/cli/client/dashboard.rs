@@ -28,6 +28,15 @@ pub(super) struct OpenArgs {
     no_open: bool,
 }
 
+impl OpenArgs {
+    /// Opens `url` in the browser, unless the user does not want that or the output is not a terminal.
+    pub(super) fn open(self, context: &CommandContext, url: &str) {
+        if context.output.is_terminal && !self.no_open {
+            open_in_browser(url);
+        }
+    }
+}
+
 const LINK: Renderers<LoginLink> =
     Renderers { text: |link, _| format!("{}\n", cell(&link.url)), names: |link| vec![cell(&link.url)] };
 
@@ -36,9 +45,7 @@ pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), 
     context.show(&link, LINK)?;
     if context.output.is_human_readable() {
         print_note("This link signs one browser in, within a minute.");
-        if context.output.is_terminal && !args.no_open {
-            open_in_browser(&cell(&link.body.url));
-        }
+        args.open(context, &cell(&link.body.url));
     }
     Ok(())
 }

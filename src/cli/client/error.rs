@@ -6,6 +6,7 @@ use ampora_base::net::trust::TrustError;
 use ampora_rest::client::CallError;
 use ampora_rest::problem::Code;
 
+use super::connect::CONTEXT_SOURCE;
 use super::problem::Refusal;
 
 /// The failure of a client command.
@@ -106,9 +107,11 @@ pub enum ClientError {
 fn token_hint(searched: &[String]) -> &'static str {
     if searched.iter().any(|message| message.ends_with(PERMISSION_DENIED_SUFFIX)) {
         "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
+    } else if searched.iter().any(|message| message.starts_with(CONTEXT_SOURCE)) {
+        "sign in with `ampora login`"
     } else {
         "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token or \
-         AMPORA_TOKEN"
+         AMPORA_TOKEN; `ampora login URL` signs in at a remote cluster"
     }
 }
 

@@ -42,6 +42,14 @@ impl Client {
         self.rest.call(call).await.map_err(|error| self.explain(error))
     }
 
+    /// Makes a call that needs no token, so that a refusal is not blamed on one.
+    pub(super) async fn call_anonymously<R: DeserializeOwned, Q, B>(
+        &self,
+        call: Call<R, Q, B>,
+    ) -> Result<Reply<R>, ClientError> {
+        Ok(self.rest.call(call).await?)
+    }
+
     /// Fetches up to `limit` items of a list whose items are in the field `items`.
     pub(super) async fn list<R: DeserializeOwned, Q>(
         &self,

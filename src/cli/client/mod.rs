@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use self::{
     args::ClientCommand,
+    connect::ClientSettings,
     http::Client,
     output::{Output, Renderers, print_note},
 };
@@ -28,6 +29,7 @@ mod check;
 mod cluster;
 mod configs;
 mod connect;
+mod contexts;
 mod dashboard;
 mod demo;
 mod directory;
@@ -40,11 +42,14 @@ mod groups;
 mod http;
 mod input;
 mod instruct;
+mod login;
 mod naming;
 mod output;
+mod people;
 mod plan;
 mod problem;
 mod regions;
+mod role_bindings;
 mod rollouts;
 mod secrets;
 mod status;
@@ -61,9 +66,13 @@ mod watch;
 pub(super) use capacity::check_capacity;
 pub use check::CollectorArgs;
 pub(super) use check::check_collector;
+pub use contexts::ContextCommand;
+pub(super) use contexts::run as context;
 pub use demo::DemoArgs;
 pub(super) use demo::demo;
 pub use error::ClientError;
+pub use login::LoginArgs;
+pub(super) use login::{login, logout};
 
 /// The HTTP client and output settings of a command.
 #[derive(Debug)]
@@ -108,10 +117,10 @@ pub(super) fn run(
     let mut connection = command.take_connection().or(leading_args);
     let region = connection.client.region.take_if(|_| command.accepts_region());
     let output = output_settings(&connection, process);
-    if connection.client.url.is_some()
+    if (connection.client.url.is_some() || connection.client.context.is_some())
         && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
     {
-        return Err(CliError::Usage("--offline excludes --url"));
+        return Err(CliError::Usage("--offline excludes --url and --context"));
     }
     if let ClientCommand::Backup(resource) = &command
         && let Some(result) = backup::run_offline(&resource.command, &connection.source, output, process)
@@ -137,9 +146,17 @@ fn with_node(
     process: &ProcessContext,
     command: impl AsyncFnOnce(&mut CommandContext) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let output = output_settings(&connection, process);
-    let client = Client::new(connect::find(connection, process)?)?;
-    let mut context = CommandContext { client, output };
+    with_settings(connect::find(connection.clone(), process)?, &connection, process, command)
+}
+
+/// Runs `command` with a client that has these settings.
+fn with_settings<T>(
+    settings: ClientSettings,
+    connection: &ConnectionArgs,
+    process: &ProcessContext,
+    command: impl AsyncFnOnce(&mut CommandContext) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let mut context = CommandContext { client: Client::new(settings)?, output: output_settings(connection, process) };
     let runtime = build_runtime()?;
     let result = runtime.block_on(command(&mut context));
     // Do not wait for a pending DNS lookup, which blocks a thread.
@@ -179,6 +196,8 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Regions(resource) => regions::run(context, resource.command).await,
         ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
         ClientCommand::Teams(resource) => teams::run(context, resource.command).await,
+        ClientCommand::RoleBindings(resource) => role_bindings::run(context, resource.command).await,
+        ClientCommand::People(resource) => people::run(context, resource.command).await,
         ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
         ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
         ClientCommand::Backup(resource) => backup::run(context, resource.command).await,

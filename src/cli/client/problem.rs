@@ -4,6 +4,7 @@ use std::fmt;
 
 use ampora_rest::problem::{Code, ProblemBody, ProblemDetail};
 
+use super::connect::CONTEXT_SOURCE;
 use super::text::escape;
 
 /// A node's refusal of a request.
@@ -52,8 +53,9 @@ impl Refusal {
     fn hint(&self) -> Option<String> {
         let advice = match self.problem.known_code() {
             Some(Code::Unauthenticated) => {
-                let from = self.token_from.as_deref().unwrap_or("the command line");
-                return Some(format!("the token from {from} is not known to this node, or has expired"));
+                let from = self.token_from.as_deref()?;
+                let advice = if from.starts_with(CONTEXT_SOURCE) { "; `ampora login` signs in again" } else { "" };
+                return Some(format!("the token from {from} is not known to this node, or has expired{advice}"));
             }
             Some(Code::Forbidden) => "use a token of a higher role",
             Some(Code::AgentConnected) => "stop the agent first: only a disconnected agent can be forgotten",

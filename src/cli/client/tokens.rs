@@ -25,8 +25,8 @@ pub enum TokensCommand {
     /// Create a token; its secret is shown only once
     #[command(after_help = "\
 Examples:
-  ampora tokens create grafana --role viewer
-  ampora tokens create ci --role operator --ttl 24h -o json")]
+  ampora tokens create grafana --role viewer --no-owner
+  ampora tokens create laptop --role operator --owner ada@example.com --ttl 24h -o json")]
     Create(CreateArgs),
     /// Revoke a token: the next request with it is refused
     Revoke {
@@ -40,8 +40,14 @@ Examples:
 /// Arguments of `tokens create`.
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
-    /// Name of the person or program, as shown in audit records
+    /// Name of the token; audit records show it if the token has no owner
     name: String,
+    /// Person as whom the token counts [default: you, if you are signed in as a person]
+    #[arg(long, value_name = "PERSON")]
+    owner: Option<String>,
+    /// Create the token of a program, which counts as nobody
+    #[arg(long, conflicts_with = "owner")]
+    no_owner: bool,
     /// viewer: reads; operator: also changes agents and configurations; admin: also manages tokens and nodes
     #[arg(long, value_parser = role_parser(), hide_possible_values = true)]
     role: Role,
@@ -52,7 +58,7 @@ pub struct CreateArgs {
     team: TeamArgs,
 }
 
-fn role_parser() -> impl TypedValueParser<Value = Role> {
+pub(super) fn role_parser() -> impl TypedValueParser<Value = Role> {
     PossibleValuesParser::new(Role::ALL.iter().map(Role::as_str)).map(|name| Role::from(name.as_str()))
 }
 
@@ -63,6 +69,7 @@ const LIST: Renderers<TokenList> = Renderers {
             .column("NAME", |token| &token.name)
             .column("ROLE", |token| &token.role)
             .teams(|token| token.team.as_ref())
+            .column("OWNER", |token| optional(token.owner.as_ref()))
             .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
             .wide("BY", |token| optional(token.created_by.as_ref()))
@@ -75,6 +82,7 @@ const CREATED: Renderers<Token> = Renderers {
     text: |token, _| {
         let mut lines = vec![("id", cell(&token.id)), ("name", cell(&token.name)), ("role", cell(&token.role))];
         lines.extend(teams::line(token.team.as_ref()));
+        lines.push(("owner", optional(token.owner.as_ref())));
         lines.extend([("expires", expiry(token.expires_at.as_deref())), ("token", secret(token.token.as_deref()))]);
         card(&lines)
     },
@@ -96,8 +104,9 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
         TokensCommand::List(limit) => {
             context.show_list(&context.client.list(LIST_TOKENS.call(), limit.limit).await?, LIST)
         }
-        TokensCommand::Create(CreateArgs { name, role, ttl, team }) => {
-            let call = CREATE_TOKEN.call().body(&NewToken { name, role, ttl_seconds: ttl, team: team.team });
+        TokensCommand::Create(CreateArgs { name, owner, no_owner, role, ttl, team }) => {
+            let owner = if no_owner { Some(None) } else { owner.map(Some) };
+            let call = CREATE_TOKEN.call().body(&NewToken { name, owner, role, ttl_seconds: ttl, team: team.team });
             context.show(&context.client.call(call).await?, CREATED)
         }
         TokensCommand::Revoke { which } => {
@@ -117,11 +126,11 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
 /// Builds a warning that lists the tokens created with a revoked admin token, if there are any. Those tokens stay
 /// valid, because programs may depend on them.
 fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String> {
-    let created =
-        tokens.iter().filter(|token| token.id != revoked.id && token.created_by.as_ref() == Some(&revoked.name));
+    let actor = revoked.owner.as_ref().unwrap_or(&revoked.name);
+    let created = tokens.iter().filter(|token| token.id != revoked.id && token.created_by.as_ref() == Some(actor));
     let created: Vec<String> = created.map(|token| format!("{} ({})", token.id, token.name)).collect();
     (revoked.role == Role::Admin && !created.is_empty()).then(|| {
-        let (creator, created) = (cell(&revoked.name), joined(created, ", "));
+        let (creator, created) = (cell(actor), joined(created, ", "));
         format!(
             "tokens that {creator} created still work: {created}. Revoke them too if {creator} is no longer trusted"
         )
@@ -137,8 +146,13 @@ pub(super) async fn revoke(
 ) -> Result<(), CliError> {
     context.client.call(call).await?;
     let name = name.map(|name| format!(" ({})", cell(name))).unwrap_or_default();
+    confirm_removal(context, id, &format!("{}{name} revoked", cell(id)))
+}
+
+/// Confirms with `text` that the object `id` is gone.
+pub(super) fn confirm_removal(context: &CommandContext, id: &str, text: &str) -> Result<(), CliError> {
     match context.output.format {
-        Format::Table | Format::Wide => print(&format!("{}{name} revoked\n", cell(id))),
+        Format::Table | Format::Wide => print(&format!("{text}\n")),
         Format::Name => print(&format!("{}\n", cell(id))),
         // The response has no body.
         Format::Json | Format::Yaml => Ok(()),
@@ -161,6 +175,7 @@ mod tests {
             expires_at: None,
             id: id.into(),
             name: name.into(),
+            owner: None,
             role,
             token: None,
             team: None,
@@ -171,7 +186,7 @@ mod tests {
         let expires_at = Some("1970-01-02T00:00:00.000Z".to_owned());
         vec![
             token("1", "ann", Role::Admin, None),
-            Token { expires_at, ..token("2", "ci", Role::Operator, Some("ann")) },
+            Token { expires_at, owner: Some("grace".into()), ..token("2", "ci", Role::Operator, Some("ann")) },
             token("3", "a\u{1b}[2J", Role::Viewer, Some("ci")),
         ]
     }

@@ -103,6 +103,7 @@ pub(crate) fn token(role: Role) -> Token {
         expires_at_wall: Some(WallTime::from_ms(7)),
         created_by: Some("admin".into()),
         team: None,
+        owner: ampora_raft::records::PersonName::parse("ada").filter(|_| role != Role::Admin),
     }
 }
 
@@ -229,6 +230,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::secrets::proposals());
     samples.extend(super::teams::proposals());
     samples.extend(access::tokens());
+    samples.extend(super::people::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

@@ -332,6 +332,8 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::SecretValue(super::secrets::VALUE),
         RowKey::Keyring,
         RowKey::Team("pay".into()),
+        RowKey::RoleBinding("ci".into()),
+        RowKey::Person("id".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -47,6 +47,8 @@ impl Program {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().contains("AMPORA_")) {
             command.env_remove(name);
         }
+        // The contexts of the user must not send the command to a real cluster.
+        command.env("XDG_CONFIG_HOME", std::path::absolute(home).unwrap());
         command.args(&self.words[1..]).current_dir(home).stdin(Stdio::null());
         command
     }

@@ -108,7 +108,7 @@ fn dispatch(action: NewAction, target: NewTarget) -> Call<Dispatch, ChangeQuery,
 
 /// Creates an API token that does not expire.
 pub fn create_token(name: &str, role: Role) -> Call<Token, (), NewToken> {
-    CREATE_TOKEN.call().body(&NewToken { name: name.to_owned(), role, ttl_seconds: None, team: None })
+    CREATE_TOKEN.call().body(&NewToken { name: name.to_owned(), owner: None, role, ttl_seconds: None, team: None })
 }
 
 /// An invitation with the default grant and limits.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, Selection, StageScope,
+    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope,
     StagedPlan, Target, Team, TemporaryPart, Token, Version,
 };
 
@@ -62,7 +62,7 @@ impl Json {
         self
     }
 
-    /// Labels given by operators, each as `key=value`.
+    /// Labels or claims, each as `key=value`.
     pub(crate) fn labels(labels: &[(Arc<str>, Arc<str>)]) -> Self {
         let labels = labels.iter();
         Self::List(labels.map(|(key, value)| Self::text(format_args!("{key}={value}"))).collect())
@@ -161,9 +161,21 @@ impl From<&Token> for Json {
         Self::object([
             ("expires_at_ms", Self::or_null(token.expires_at)),
             ("name", Self::from(&token.name)),
+            ("owner", Self::or_null(token.owner.as_ref().map(Self::text))),
             ("role", Self::from(role_name(token.role))),
         ])
         .with_team(token.team.as_ref())
+    }
+}
+
+impl From<&RoleBinding> for Json {
+    fn from(binding: &RoleBinding) -> Self {
+        Self::object([
+            ("audience", Self::or_null(binding.audience.as_ref())),
+            ("claims", Self::labels(&binding.claims)),
+            ("issuer", Self::from(&binding.issuer)),
+            ("role", Self::from(role_name(binding.role))),
+        ])
     }
 }
 

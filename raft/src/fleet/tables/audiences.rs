@@ -78,5 +78,7 @@ audiences! {
 
     JoinToken: _ => Audience::NoTeam,
     Lease: _ => Audience::NoTeam,
+    Person: _ => Audience::NoTeam,
+    RoleBinding: _ => Audience::NoTeam,
     StageEdits: _ => Audience::NoTeam,
 }

@@ -71,8 +71,8 @@ declare::tables! {
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// A rollout.
     25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 18;
-    /// The browser sessions of an API token. Their users may have signed out since a backup was taken.
-    26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(token: Arc<str>), parts: 1, on_restore: clear;
+    /// The browser sessions of an API token or a person. Their users may have signed out since a backup was taken.
+    26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(holder: Arc<str>), parts: 1, on_restore: clear;
     /// The silence of a connected agent.
     27 silences: Keyless<Silence> as Silence(agent: InstanceUid), parts: 1;
     /// The links to other clusters.
@@ -93,6 +93,10 @@ declare::tables! {
     35 keyring: Single<Keyring> as Keyring, parts: 7;
     /// A team.
     36 teams: Table<Team> as Team(name: Arc<str>), parts: 1, user_data: "teams";
+    /// A role binding.
+    37 role_bindings: Table<RoleBinding> as RoleBinding(name: Arc<str>), parts: 2, user_data: "role bindings";
+    /// A person who has signed in at the identity provider.
+    38 people: Table<Person> as Person(id: Arc<str>), parts: 5;
 }
 
 /// Describes the rows of one table.

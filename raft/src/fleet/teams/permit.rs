@@ -52,7 +52,7 @@ impl Permit<'_> {
             Proposal::MoveDispatch(it) => self.dispatch(it.dispatch),
             Proposal::CancelDispatch(it) => self.dispatch(it.dispatch),
             Proposal::DeleteToken(it) => token(own.tokens.get(&it.id).is_some(), &it.id),
-            Proposal::ChangeBrowserSessions(it) => token(own.tokens.get(&it.token).is_some(), &it.token),
+            Proposal::ChangeBrowserSessions(it) => token(own.tokens.get(&it.holder).is_some(), &it.holder),
             Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
             // The first secret of the cluster creates the key.
             Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),

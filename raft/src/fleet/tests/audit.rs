@@ -161,9 +161,10 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         expires_at_wall: None,
         created_by: None,
         team: None,
+        owner: None,
     };
     let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();
-    let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
+    let after = r#"{"expires_at_ms":2,"name":"ann","owner":null,"role":"operator"}"#;
     assert_eq!((&*audit_record.action, &*audit_record.after), ("token.put", after));
     let message = Proposal::CreateDispatch(CreateDispatch {
         action: Action::CustomMessage { capability: "c".into(), message_type: "t".into(), data: b"password".to_vec() },

@@ -212,6 +212,7 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             expires_at_wall: None,
             created_by: None,
             team: None,
+            owner: None,
         },
     })
 }

@@ -220,7 +220,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None },
             })
         ),
     ]
@@ -260,14 +260,14 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
             let hash = [hash; 32];
             let session = expiry.map(DeadlineTime::from_ms).map(|expires_at| BrowserSession { hash, expires_at, parent: None });
             let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
-            Proposal::ChangeBrowserSessions(ChangeBrowserSessions {token: id.into(), change})
+            Proposal::ChangeBrowserSessions(ChangeBrowserSessions {holder: id.into(), change})
         }),
         2 => "[ab]".prop_map(|id| Proposal::DeleteToken(DeleteToken { id: id.into() })),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
@@ -300,6 +300,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         3 => changes::rollouts().boxed(),
         2 => tokens().boxed(),
         1 => secrets::proposals().boxed(),
+        1 => people::proposals().boxed(),
         4 => cluster::proposals().boxed(),
         1 => cluster::under_lease(dispatches()).boxed(),
         1 => cluster::under_lease(cluster::under_lease(changes::rollouts())).boxed(),

@@ -143,6 +143,7 @@ fn tokens_created_by_other_nodes_are_removed() {
                 expires_at_wall: None,
                 created_by: None,
                 team: None,
+                owner: None,
             },
         })
     };

@@ -1,5 +1,5 @@
-//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of an API token are stored in one row, which is
-//! removed with the token.
+//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of a holder, which is an API token or a person, are
+//! stored in one row, which is removed with the holder.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{BrowserChange, BrowserSessions, Token};
 
-/// Signs a browser in or out under the API token with this id. An expired or used login link starts no session.
+/// Signs a browser in or out. An expired or used login link starts no session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeBrowserSessions {
-    /// The id of the API token.
-    pub token: Arc<str>,
+    /// The id of the API token or of the person.
+    pub holder: Arc<str>,
     /// The change.
     pub change: BrowserChange,
 }
@@ -27,8 +27,8 @@ impl Command for ChangeBrowserSessions {
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        let Self { token: ref id, change } = *self;
-        if fleet.tokens.get(id).is_none() {
+        let Self { holder: ref id, change } = *self;
+        if fleet.tokens.get(id).is_none() && fleet.person(id).is_none() {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
         let before = fleet.browser_sessions(id).cloned().unwrap_or_default();
@@ -52,8 +52,8 @@ impl Fleet {
         self.tokens.get(id)
     }
 
-    /// Returns the browser sessions of the API token with this id.
-    pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
-        self.browser_sessions.get(token_id)
+    /// Returns the browser sessions of the API token or the person with this id.
+    pub fn browser_sessions(&self, holder: &str) -> Option<&Arc<BrowserSessions>> {
+        self.browser_sessions.get(holder)
     }
 }

@@ -64,6 +64,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     Ok(Caller {
         role: if is_change && operator.is_some() { Role::Operator } else { Role::Viewer },
         actor: actor_name(operator, &name),
+        person: None,
         token: format!("{TOKEN_PREFIX}{name}").into(),
         team: None,
         credential: Credential::Region,

@@ -1,7 +1,9 @@
-//! Authenticates callers by an API token, a session cookie, the headers of a trusted proxy or the key of another
+//! Authenticates callers by an API token, a session, a JWT, the headers of a trusted proxy or the key of another
 //! cluster, and checks their role.
 
 pub(crate) mod grant;
+pub(crate) mod holder;
+pub(crate) mod jwt;
 mod proxy;
 pub(crate) mod sessions;
 pub(crate) mod ticket;
@@ -10,15 +12,17 @@ use std::sync::Arc;
 
 use ampora_base::access::secrets;
 use ampora_base::net::limits::Consumer;
-use ampora_raft::records::{Role, Token};
+use ampora_raft::records::{PersonName, Role};
 use ampora_rest::tokens::Role as RoleName;
+use axum::extract::Request;
 use http::{HeaderMap, HeaderValue, header};
 
 use self::grant::RegionKey;
+use self::holder::Holder;
+use self::jwt::VerifiedJwt;
 use self::sessions::SessionScope;
 use self::ticket::Ticket;
 use crate::Api;
-use crate::http::backend::View;
 use crate::http::browser;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
@@ -40,11 +44,13 @@ pub enum Access {
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The token's name, recorded as the actor.
+    /// The name in audit records: the person, or else the name of the token or the subject of the JWT.
     pub actor: Arc<str>,
-    /// The token's ID; names are not unique.
+    /// The person as whom the caller counts, whichever credential is used; `None` for a program or another cluster.
+    pub person: Option<PersonName>,
+    /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
     pub token: Arc<str>,
-    /// The token's role.
+    /// The role.
     pub role: Role,
     /// The team to which the role is confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,
@@ -57,7 +63,7 @@ pub struct Caller {
 pub(crate) enum Credential {
     /// An API token in the `Authorization` header.
     Token,
-    /// The cookie of a browser session.
+    /// The ticket of a session: the cookie of a browser, or the bearer token of a command line.
     Session {
         /// Where the session is stored.
         scope: SessionScope,
@@ -66,22 +72,12 @@ pub(crate) enum Credential {
         /// The time until the session expires.
         left_ms: u64,
     },
+    /// A JWT of a trusted issuer in the `Authorization` header.
+    Jwt,
     /// The headers of a trusted proxy.
     Proxy,
     /// The key of a node of an invited cluster.
     Region,
-}
-
-impl From<&Token> for Caller {
-    fn from(token: &Token) -> Caller {
-        Caller {
-            actor: token.name.clone(),
-            token: token.id.clone(),
-            role: token.role,
-            team: token.team.clone(),
-            credential: Credential::Token,
-        }
-    }
 }
 
 impl Caller {
@@ -97,36 +93,68 @@ impl Caller {
     }
 }
 
-/// Authenticates a request. Valid credentials are accepted even after many failures from the same address, so that
-/// one client cannot lock others out.
+/// Authenticates a request. It may first wait for a session to reach this node, or for the keys of an issuer.
+///
+/// # Errors
+/// Fails like [`identify`], and with 502 if the issuer of a JWT does not answer.
+pub(crate) async fn authenticate(api: &Api, request: &mut Request) -> Result<Caller, Problem> {
+    let Some(client) = request.extensions().get::<ClientAddr>().copied() else {
+        return identify(api, request);
+    };
+    let ticket = bearer_token(request.headers()).and_then(Ticket::from_bearer_token);
+    let ticket = ticket.or_else(|| Ticket::from_cookie(api, request.headers()));
+    if let Some(ticket) = ticket {
+        ticket.catch_up(api, client).await;
+    }
+    // A proxy that signs users in may pass on their JWT, which then is not meant for this cluster.
+    let jwt = bearer(request.headers())
+        .filter(|text| text.contains('.') && !text.starts_with(secrets::PREFIX))
+        .map(str::to_owned);
+    if let Some(jwt) = jwt
+        && find_caller(api, request)?.is_none()
+    {
+        let verified = VerifiedJwt::new(api, &jwt, client).await?;
+        request.extensions_mut().insert(verified);
+    }
+    identify(api, request)
+}
+
+/// Returns the caller of a request as of now, without waiting. A JWT counts only after [`authenticate`].
+///
+/// Valid credentials are accepted even after many failures from the same address, so that one client cannot lock others
+/// out.
 ///
 /// # Errors
 /// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
     let api = api.whole();
-    if request.extensions().get::<RegionKey>().is_some() {
-        return grant::identify(api, request);
-    }
-    let headers = request.headers();
-    let found = match bearer_token(headers) {
-        Some(secret) => token_with_secret(api, secret).map(|token| Caller::from(&*token)),
-        None => authenticate_browser(api, request)?,
-    };
-    if let Some(caller) = found {
+    if let Some(caller) = find_caller(api, request)? {
         return Ok(caller);
     }
+    let headers = request.headers();
     if let Some(client) = request.extensions().get::<ClientAddr>()
         && headers.contains_key(header::AUTHORIZATION)
     {
         count_failure(api, *client)?;
     }
     Err(if bearer_token(headers).is_some() {
-        challenge_error(INVALID_TOKEN, "Bearer realm=\"ampora\", error=\"invalid_token\"")
+        invalid_bearer(INVALID_TOKEN)
     } else if proxy::has_user_header(request) {
         unauthenticated("X-Forwarded-User is ignored unless `admin.proxy_auth` is true")
     } else {
         unauthenticated("send the header \"Authorization: Bearer amp_…\"")
     })
+}
+
+fn find_caller<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
+    if request.extensions().get::<RegionKey>().is_some() {
+        return grant::identify(api, request).map(Some);
+    }
+    if let Some(secret) = bearer_token(request.headers()) {
+        let of_token = Holder::with_secret(api, secret).map(|holder| holder.caller);
+        return Ok(of_token.or_else(|| Ticket::from_bearer_token(secret)?.caller(api)));
+    }
+    Ok(authenticate_browser(api, request)?.or_else(|| request.extensions().get::<VerifiedJwt>()?.caller(api)))
 }
 
 /// Checks the credentials that a browser sends automatically, and guards against cross-site request forgery.
@@ -140,12 +168,17 @@ fn authenticate_browser<B>(api: &Api, request: &http::Request<B>) -> Result<Opti
 }
 
 /// Records a failed authentication attempt. Fails with 429 if the client has made too many.
-pub(crate) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
+fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
     let result = api.failed_attempts.record_failure(client.0, api.backend.now().boot_time);
     result.map_err(|too_many| {
         Problem::new(Code::TooManyAttempts, "too many invalid tokens came from this address")
             .header(header::RETRY_AFTER, HeaderValue::from(too_many.retry_after_seconds))
     })
+}
+
+/// Records a failed authentication attempt, and returns `problem`, or 429 if the client has made too many.
+pub(crate) fn refuse(api: &Api, client: ClientAddr, problem: Problem) -> Problem {
+    count_failure(api, client).err().unwrap_or(problem)
 }
 
 /// Generates a 256-bit secret and an independent random ID.
@@ -157,24 +190,9 @@ pub(crate) fn generate_secret(api: &Api) -> (String, Arc<str>) {
     (secrets::text(random), id[..16].into())
 }
 
-/// Returns the token with this secret, unless it has expired.
-pub(crate) fn token_with_secret(api: &Api, secret: &str) -> Option<Arc<Token>> {
-    let hash = secrets::hash(secret);
-    let view = api.backend.view();
-    let token = view.fleet.token(&hash)?;
-    (secrets::equal(&token.hash, &hash) && is_unexpired(api, &view, token)).then(|| token.clone())
-}
-
-/// Returns the token with this id, unless it has expired.
-pub(crate) fn token_with_id(api: &Api, id: &str) -> Option<Arc<Token>> {
-    let view = api.backend.view();
-    let token = view.fleet.token_with_id(id)?;
-    is_unexpired(api, &view, token).then(|| token.clone())
-}
-
-fn is_unexpired(api: &Api, view: &View, token: &Token) -> bool {
-    let now = view.fleet.deadline_time(api.backend.now().fleet_time);
-    token.expires_at.is_none_or(|at| now < at)
+/// Generates 256 random bits, in hexadecimal.
+pub(crate) fn random_hex(api: &Api) -> String {
+    hex::encode([api.backend.random(), api.backend.random()].concat())
 }
 
 /// Checks that a caller may use a route.
@@ -195,7 +213,7 @@ pub fn authorize(caller: &Caller, required: Role) -> Result<(), Problem> {
     Err(Problem::new(
         Code::Forbidden,
         format_args!(
-            "the role {} is required, but the token {:?} has the role {}",
+            "the role {} is required, but {:?} has the role {}",
             role_name(required),
             caller.actor,
             role_name(caller.role)
@@ -214,21 +232,29 @@ pub fn role_name(role: Role) -> RoleName {
 }
 
 /// Returns the role with this API name.
-pub(crate) fn named_role(name: &RoleName) -> Option<Role> {
+fn named_role(name: &RoleName) -> Option<Role> {
     [Role::Viewer, Role::Operator, Role::Admin].into_iter().find(|role| role_name(*role) == *name)
 }
 
-/// Extracts the token from an `Authorization: Bearer` header. The scheme is case-insensitive.
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let mut values = headers.get_all(header::AUTHORIZATION).iter();
-    let value = values.next()?.to_str().ok()?;
-    if values.next().is_some() {
-        return None;
-    }
-    let (scheme, token) = value.split_once(' ')?;
-    let token = token.trim();
-    (scheme.eq_ignore_ascii_case("bearer") && token.starts_with(secrets::PREFIX) && token.len() <= TOKEN_BYTES_MAX)
-        .then_some(token)
+/// Returns the role that the field `role` of a request names.
+pub(crate) fn requested_role(name: &RoleName) -> Result<Role, Problem> {
+    named_role(name)
+        .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))
+}
+
+/// Extracts the credential from an `Authorization: Bearer` header. The scheme is case-insensitive.
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, credential) = browser::single_header(headers, "authorization")?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| credential.trim())
+}
+
+/// Extracts the credential if this cluster can have issued it.
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    bearer(headers).filter(|token| token.starts_with(secrets::PREFIX) && token.len() <= TOKEN_BYTES_MAX)
+}
+
+fn invalid_bearer(detail: &str) -> Problem {
+    challenge_error(detail, "Bearer realm=\"ampora\", error=\"invalid_token\"")
 }
 
 pub(crate) fn unauthenticated(detail: &str) -> Problem {

@@ -1,6 +1,6 @@
-//! Single sign-on: a trusted proxy authenticates the user, and sends the user's name and role in headers.
+//! Sign-in by a proxy: a trusted proxy authenticates the user, and sends the user's name and role in headers.
 
-use ampora_raft::records::Role;
+use ampora_raft::records::{PersonName, Role};
 
 use super::{Caller, Credential, named_role, unauthenticated};
 use crate::Api;
@@ -32,6 +32,7 @@ pub(super) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Opt
     };
     Ok(Some(Caller {
         actor: user.into(),
+        person: PersonName::parse(user),
         token: format!("proxy-{}", hex::encode(&ampora_base::access::secrets::hash(user)[..8])).into(),
         role,
         team: None,

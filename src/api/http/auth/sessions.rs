@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::proposal::{ChangeBrowserSessions, Origin, Proposal};
-use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
+use ampora_raft::records::{BrowserChange, BrowserSessions, Role};
 use ampora_time::DeadlineTime;
 use parking_lot::Mutex;
 
+use super::holder::Holder;
 use crate::Api;
-use crate::http::backend::ProposeError;
+use crate::http::backend::{Committed, ProposeError};
 use crate::http::extract::{ClientAddr, RequestId, TOKEN_SEPARATOR};
 
 /// Where a session or login link is stored.
@@ -22,14 +23,40 @@ pub(crate) enum SessionScope {
     Node,
 }
 
-/// The sessions of [`SessionScope::Node`], by the hash of their token. There is at most one entry for each token.
-pub(crate) type LocalSessions = Mutex<BTreeMap<[u8; 32], Arc<BrowserSessions>>>;
+/// The sessions of [`SessionScope::Node`]. There is at most one entry for each holder.
+pub(crate) type LocalSessions = Mutex<BTreeMap<LocalKey, Arc<BrowserSessions>>>;
 
-/// The token whose sessions change, and the request details for the audit record.
+/// The ID of a holder, and the hash of its secret if it is a token.
+type LocalKey = (Arc<str>, Option<[u8; 32]>);
+
+fn local_key(holder: &Holder) -> LocalKey {
+    (Arc::clone(holder.id()), holder.token_hash)
+}
+
+/// The holder whose sessions change, and the request details for the audit record.
 pub(crate) struct Author {
-    pub(crate) token: Arc<Token>,
+    pub(crate) holder: Holder,
     pub(crate) request_id: RequestId,
     pub(crate) client: ClientAddr,
+}
+
+impl Author {
+    /// Submits a proposal about the holder's sessions, and returns its log index and its outcome.
+    pub(crate) async fn submit(&self, api: &Api, proposal: Proposal) -> Result<Committed, ProposeError> {
+        if !api.backend.status().quorum {
+            return Err(ProposeError::Unavailable("the cluster has no quorum".to_owned()));
+        }
+        let caller = &self.holder.caller;
+        let origin = Origin {
+            actor: Arc::clone(&caller.actor),
+            team: caller.team.clone(),
+            request_id: format!("{}{TOKEN_SEPARATOR}{}", self.request_id.0, caller.token).into(),
+            idempotency: None,
+        };
+        // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
+        let proposal = if caller.role > Role::Viewer { self.client.audited(proposal) } else { proposal };
+        api.backend.submit(origin, proposal).await
+    }
 }
 
 impl SessionScope {
@@ -45,15 +72,15 @@ impl SessionScope {
         }
     }
 
-    /// Returns the sessions and login links of `token` in this scope.
-    pub(crate) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
+    /// Returns the sessions and login links of `holder` in this scope.
+    pub(crate) fn sessions(self, api: &Api, holder: &Holder) -> Option<Arc<BrowserSessions>> {
         match self {
-            SessionScope::Cluster => api.backend.view().fleet.browser_sessions(&token.id).cloned(),
-            SessionScope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
+            SessionScope::Cluster => api.backend.view().fleet.browser_sessions(holder.id()).cloned(),
+            SessionScope::Node => api.local_sessions.lock().get(&local_key(holder)).cloned(),
         }
     }
 
-    /// Stores a change to the sessions of the author's token.
+    /// Stores a change to the sessions of the author's holder.
     ///
     /// Returns the log index of the change, or 0 for [`SessionScope::Node`].
     pub(crate) async fn store_change(
@@ -62,29 +89,20 @@ impl SessionScope {
         author: &Author,
         change: BrowserChange,
     ) -> Result<u64, ProposeError> {
-        let token = &author.token;
         if self == SessionScope::Node {
             let (fleet, now) = (api.whole().backend.view().fleet, self.now(api));
-            let mut by_token = api.local_sessions.lock();
-            by_token.retain(|hash, _| fleet.token(hash).is_some());
-            let sessions = by_token.entry(token.hash).or_default();
+            let mut by_holder = api.local_sessions.lock();
+            by_holder.retain(|(id, hash), _| match hash {
+                Some(hash) => fleet.token(hash).is_some(),
+                None => fleet.person(id).is_some(),
+            });
+            let sessions = by_holder.entry(local_key(&author.holder)).or_default();
             if let Some(changed) = sessions.with_change(change, now) {
                 *sessions = Arc::new(changed);
             }
             return Ok(0);
         }
-        if !api.backend.status().quorum {
-            return Err(ProposeError::Unavailable("the cluster has no quorum".to_owned()));
-        }
-        let origin = Origin {
-            actor: token.name.clone(),
-            team: token.team.clone(),
-            request_id: format!("{}{TOKEN_SEPARATOR}{}", author.request_id.0, token.id).into(),
-            idempotency: None,
-        };
-        let proposal = Proposal::ChangeBrowserSessions(ChangeBrowserSessions { token: token.id.clone(), change });
-        // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
-        let proposal = if token.role > Role::Viewer { author.client.audited(proposal) } else { proposal };
-        Ok(api.backend.submit(origin, proposal).await?.index)
+        let proposal = ChangeBrowserSessions { holder: Arc::clone(author.holder.id()), change };
+        Ok(author.submit(api, proposal.into()).await?.index)
     }
 }

@@ -1,13 +1,14 @@
-//! Parses and formats *tickets*, the secret values in session cookies and login links, and builds the session cookie.
+//! Parses and formats *tickets*, the secret values of sessions and login links, and builds the session cookie.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::access::secrets;
-use ampora_raft::records::{Role, Token};
+use ampora_raft::records::Role;
 use http::{HeaderMap, HeaderValue, header};
 
+use super::holder::Holder;
 use super::sessions::SessionScope;
 use crate::Api;
 use crate::http::auth::{self, Caller, Credential};
@@ -19,28 +20,36 @@ use crate::http::problem::{Code, Problem};
 const CATCH_UP_SLEEPS_MAX: u32 = 100;
 const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
 
-/// Refers to a session or login link. Its text form is `<log index>_<token ID>_<secret>`.
+/// The text before a ticket that is a bearer token. It begins like an API token, for the sake of secret scanners.
+const BEARER_PREFIX: &str = "amp_session_";
+
+/// Refers to a session or login link. Its text form is `<log index>_<holder ID>_<secret>`.
 pub(crate) struct Ticket {
     /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
     pub(crate) log_index: u64,
-    token_id: Arc<str>,
+    holder_id: Arc<str>,
     secret: String,
 }
 
 impl Ticket {
     /// Creates a ticket with a secret of 256 random bits.
-    pub(crate) fn new(api: &Api, token: &Token) -> Ticket {
-        Ticket {
-            log_index: 0,
-            token_id: token.id.clone(),
-            secret: hex::encode([api.backend.random(), api.backend.random()].concat()),
-        }
+    pub(crate) fn new(api: &Api, holder: &Holder) -> Ticket {
+        Ticket { log_index: 0, holder_id: Arc::clone(holder.id()), secret: auth::random_hex(api) }
     }
 
     pub(crate) fn parse(text: &str) -> Option<Ticket> {
         let (index, rest) = text.split_once('_')?;
-        let (token_id, secret) = rest.rsplit_once('_')?;
-        Some(Ticket { log_index: index.parse().ok()?, token_id: token_id.into(), secret: secret.to_owned() })
+        let (holder_id, secret) = rest.rsplit_once('_')?;
+        Some(Ticket { log_index: index.parse().ok()?, holder_id: holder_id.into(), secret: secret.to_owned() })
+    }
+
+    pub(super) fn from_bearer_token(token: &str) -> Option<Ticket> {
+        Ticket::parse(token.strip_prefix(BEARER_PREFIX)?)
+    }
+
+    /// Returns the form in which a command line sends the ticket.
+    pub(crate) fn bearer_token(&self) -> String {
+        format!("{BEARER_PREFIX}{self}")
     }
 
     /// Reads the session cookie of this cluster.
@@ -62,23 +71,23 @@ impl Ticket {
         if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
     }
 
-    /// Returns the API token of the ticket, unless it was revoked or has expired.
-    pub(crate) fn token(&self, api: &Api) -> Option<Arc<Token>> {
-        auth::token_with_id(api, &self.token_id)
+    /// Returns the holder of the ticket, unless it has lost access.
+    pub(crate) fn holder(&self, api: &Api) -> Option<Holder> {
+        Holder::with_id(api, &self.holder_id)
     }
 
     /// Returns the user of the session, unless it has ended.
     pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
-        let (token, scope, hash) = (self.token(api)?, self.scope(), self.hash());
+        let (holder, scope, hash) = (self.holder(api)?, self.scope(), self.hash());
         let now = scope.now(api);
-        let left_ms = scope.sessions(api, &token)?.session(&hash, now)?.expires_at.ms_since(now);
+        let left_ms = scope.sessions(api, &holder)?.session(&hash, now)?.expires_at.ms_since(now);
         Some(Caller {
             role: match scope {
-                SessionScope::Cluster => token.role,
+                SessionScope::Cluster => holder.caller.role,
                 SessionScope::Node => Role::Viewer,
             },
             credential: Credential::Session { scope, hash, left_ms },
-            ..Caller::from(&*token)
+            ..holder.caller
         })
     }
 
@@ -100,7 +109,7 @@ impl Ticket {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}_{}_{}", self.log_index, self.token_id, self.secret)
+        write!(f, "{}_{}_{}", self.log_index, self.holder_id, self.secret)
     }
 }
 

@@ -1,5 +1,8 @@
 //! Tests of signing in, through the router.
 
+mod command_line;
+mod provider;
+
 use ampora_raft::proposal::{DeleteToken, Proposal};
 use ampora_raft::records::Role;
 use ampora_time::DeadlineTime;
@@ -200,7 +203,7 @@ async fn failed_sign_ins_are_rate_limited_and_write_no_log_entries() {
     let app = TestApp::new();
     let index = async || app.get("/groups").await.ok(200)["applied_index"].clone();
     let before = index().await;
-    post_session(&app, &json!({"token": "x".repeat(2_000)})).await.problem(413, "payload_too_large");
+    post_session(&app, &json!({"token": "x".repeat(9_000)})).await.problem(413, "payload_too_large");
     for _ in 0..100 {
         post_session(&app, &json!({"code": "1_admin_00"})).await;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_base::access::secrets;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::proposal::{CreateToken, DeleteToken};
-use ampora_raft::records::Token;
+use ampora_raft::records::{PersonName, Token};
 use ampora_rest::paging::PageQuery;
 use ampora_rest::tokens::{self as rest, CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, TokenList};
 use ampora_time::{DeadlineTime, WallTime};
@@ -16,7 +16,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::auth::{generate_secret, named_role, role_name};
+use crate::http::auth::{generate_secret, requested_role, role_name};
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{PageRequest, take};
@@ -70,14 +70,17 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
     let token = Token {
         id: id.clone(),
         name: validate_token_name(&form.name)?,
-        role: named_role(&form.role)
-            .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))?,
+        role: requested_role(&form.role)?,
         team: form.team,
         hash: secrets::hash(&secret),
         created_at: now.wall_time,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
         created_by: None,
+        owner: match form.owner {
+            None => write.caller.person.clone(),
+            Some(owner) => owner.as_deref().map(validate_owner).transpose()?,
+        },
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
@@ -147,6 +150,13 @@ pub(crate) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     ))
 }
 
+fn validate_owner(name: &str) -> Result<PersonName, Problem> {
+    PersonName::parse(name).ok_or_else(|| {
+        let max = PersonName::BYTES_MAX;
+        Problem::at(Code::ValidationFailed, "/owner", format_args!("the name of a person must have 1 to {max} bytes"))
+    })
+}
+
 fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
     let deadline_time = view.fleet.deadline_time(now.fleet_time);
     let expired = token.expires_at.is_some_and(|at| at <= deadline_time);
@@ -159,6 +169,7 @@ fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
         expires_at: token.expires_at_wall.map(rfc3339),
         id: token.id.clone(),
         name: token.name.clone(),
+        owner: token.owner.as_ref().map(|owner| Arc::clone(owner.text())),
         role: role_name(token.role),
         team: token.team.clone(),
         token: None,

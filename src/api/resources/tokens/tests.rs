@@ -5,13 +5,9 @@ use ampora_time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::testing::{TestApp, TestRequest, TestResponse};
+use crate::testing::{TestApp, TestResponse};
 
 impl TestApp {
-    fn as_admin(&self, method: Method, path: &str) -> TestRequest<'_> {
-        self.request(method, &format!("/api/v1{path}")).role("admin")
-    }
-
     async fn create_token(&self, path: &str, request_body: Value) -> TestResponse {
         self.as_admin(Method::POST, path).json(&request_body).send().await
     }
@@ -163,4 +159,25 @@ async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     // A request without credentials is not a failed attempt.
     let response = app.request(Method::GET, "/api/v1/agents").send().await;
     response.problem(401, "unauthenticated");
+}
+
+#[tokio::test]
+async fn a_token_counts_as_its_owner_who_by_default_is_its_creator() {
+    let app = TestApp::new();
+    let ada = app.create_token("/tokens", json!({"name": "laptop", "role": "admin", "owner": "Ada"})).await.ok(201);
+    let header = format!("Bearer {}", ada["token"].as_str().unwrap());
+    let as_ada = |method, path| app.request(method, path).header("authorization", &header);
+    let session = as_ada(Method::GET, "/api/v1/session").send().await.ok(200);
+    assert_eq!([&session["name"], &session["person"]], ["ada", "ada"]);
+    for (body, owner) in [
+        (json!({"name": "script", "role": "viewer"}), json!("ada")),
+        (json!({"name": "ci", "role": "viewer", "owner": null}), json!(null)),
+    ] {
+        assert_eq!(as_ada(Method::POST, "/api/v1/tokens").json(&body).send().await.ok(201)["owner"], owner);
+    }
+    let records = app.as_admin(Method::GET, "/audit?actor=ada").send().await.ok(200);
+    assert_eq!(records["items"][0]["token_id"], ada["id"]);
+    assert!(app.get("/session").await.ok(200)["person"].is_null());
+    let blank = json!({"name": "a", "role": "viewer", "owner": " "});
+    app.create_token("/tokens", blank).await.problem(422, "validation_failed");
 }

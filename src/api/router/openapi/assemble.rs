@@ -61,8 +61,8 @@ pub fn document() -> Value {
                     "type": "http",
                     "scheme": "bearer",
                     "bearerFormat": "amp_…",
-                    "description": "An API token. The initial token is in `admin.token` in the data \
-                         directory.",
+                    "description": "An API token, or a JWT that a role binding accepts. The initial token is in \
+                         `admin.token` in the data directory.",
                 },
             },
         },
@@ -203,6 +203,7 @@ fn middleware_errors(route: &Route) -> &'static [Code] {
             Code::Forbidden,
             Code::HostNotAllowed,
             Code::Internal,
+            Code::IssuerUnavailable,
             Code::Overloaded,
             Code::TooManyAttempts,
             Code::UriTooLong,

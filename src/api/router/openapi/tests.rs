@@ -38,6 +38,8 @@ fn every_operation_documents_the_access_rule_of_its_route() {
         "/api/docs",
         "/api/v1/openapi.json",
         "/api/v1/session",
+        "/api/v1/session/provider",
+        "/api/v1/session/tokens",
         "/health/live",
         "/health/ready",
         "/health/startup",

@@ -81,8 +81,10 @@ pub(in crate::client) fn run(
     connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    if connection.client.url.is_some() || connection.client.region.is_some() {
-        return Err(CliError::Usage("`cluster recover` works on a local data directory: leave out --url and --region"));
+    if connection.client.url.is_some() || connection.client.context.is_some() || connection.client.region.is_some() {
+        return Err(CliError::Usage(
+            "`cluster recover` works on a local data directory: leave out --context, --url and --region",
+        ));
     }
     restrict_umask();
     let output = output_settings(&connection, process);

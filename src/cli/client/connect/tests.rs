@@ -191,3 +191,32 @@ fn invalid_urls_and_tokens_are_rejected() {
         assert!(parse_token(bad, "--token").is_err_and(|error| error.is_usage()), "{bad:?}");
     }
 }
+
+#[test]
+fn a_context_applies_unless_a_node_or_a_token_is_named() {
+    let (home, dir) = (tempfile::tempdir().unwrap(), data_dir_with_token());
+    let home = ("HOME", home.path().to_str().unwrap());
+    let saved = Contexts::update(&process(&[home]), |contexts| {
+        for name in ["prod", "test"] {
+            let (url, token) = (format!("https://{name}.example"), Some(format!("amp_{name}")));
+            contexts.by_name.insert(name.to_owned(), Context { url, token, ..Context::default() });
+        }
+        contexts.current = Some("prod".to_owned());
+        Ok(())
+    });
+    saved.unwrap();
+    let with = |context: Option<&str>, variable| {
+        let client = ClientArgs { context: context.map(str::to_owned), ..ClientArgs::default() };
+        find(ConnectionArgs { client, ..ConnectionArgs::default() }, &process(&[home, variable]))
+    };
+    assert_eq!(found_token(&with(None, home).unwrap()), ("amp_prod", "the context prod"));
+    assert_eq!(found_token(&with(None, ("AMPORA_CONTEXT", "test")).unwrap()).0, "amp_test");
+    let named = with(Some("test"), ("AMPORA_TOKEN", "amp_env")).unwrap();
+    assert_eq!((named.url.as_str(), found_token(&named).0), ("https://test.example/", "amp_test"));
+    assert!(with(Some("other"), home).is_err());
+    searched_sources(&with(None, ("AMPORA_URL", "https://other.example")).unwrap());
+    let local = with(None, ("AMPORA_TOKEN", "amp_env"));
+    assert!(!local.is_ok_and(|settings| is_remote(&settings.url)), "a local token must not go to a context");
+    let local = find(connection_args(None, None, dir.path(), &[]), &process(&[home])).unwrap();
+    assert_eq!(found_token(&local).0, "amp_file");
+}

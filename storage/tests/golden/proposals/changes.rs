@@ -31,5 +31,5 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
 }
 
 pub(super) fn browser_sessions() -> impl Iterator<Item = Proposal> {
-    BROWSER_CHANGES.into_iter().map(|change| ChangeBrowserSessions { token: "id".into(), change }.into())
+    BROWSER_CHANGES.into_iter().map(|change| ChangeBrowserSessions { holder: "id".into(), change }.into())
 }

@@ -7,6 +7,7 @@ use ampora_raft::records::*;
 use ampora_raft::rows::Row;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
+use crate::people;
 use crate::proposals::{enrollment_token, token, uid};
 
 pub(crate) const BROWSER_CHANGES: [BrowserChange; 4] = [
@@ -37,6 +38,9 @@ fn outcomes() -> Vec<Outcome> {
         Outcome::Rejected(Rejection::UnknownToken("id".into())),
         Outcome::Rejected(Rejection::TokenExists("id".into())),
         Outcome::Rejected(Rejection::LastAdminToken),
+        Outcome::Rejected(Rejection::UnknownRoleBinding("ci".into())),
+        Outcome::Rejected(Rejection::UnknownPerson("id".into())),
+        Outcome::Rejected(Rejection::PersonNameTaken("ada".into())),
     ]
 }
 
@@ -56,5 +60,6 @@ pub(super) fn rows() -> Vec<Row> {
         sessions.with_change(*change, DeadlineTime::from_ms(0))
     });
     rows.extend(sessions.map(Arc::new).map(Row::BrowserSessions));
+    rows.extend([Row::RoleBinding(Arc::new(people::binding())), Row::Person(Arc::new(people::person()))]);
     rows
 }

@@ -157,6 +157,7 @@ fn removing_a_node_removes_its_token() {
                 expires_at_wall: None,
                 created_by: None,
                 team: None,
+                owner: None,
             },
         })
     };

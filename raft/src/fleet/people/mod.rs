@@ -1,0 +1,43 @@
+//! People who sign in at the identity provider, and the role bindings that give roles to them and to bearers of JWTs.
+
+pub(crate) mod delete_person;
+pub(crate) mod delete_role_binding;
+pub(crate) mod put_role_binding;
+pub(crate) mod sign_in_person;
+
+use std::sync::Arc;
+
+use crate::fleet::Fleet;
+use crate::records::{Person, Role, RoleBinding};
+
+impl Fleet {
+    /// Returns the role binding with this name.
+    pub fn role_binding(&self, name: &str) -> Option<&Arc<RoleBinding>> {
+        self.role_bindings.get(name)
+    }
+
+    /// Iterates over the role bindings, sorted by name and starting after the name `after`.
+    pub fn role_bindings(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<RoleBinding>> {
+        self.role_bindings.after(after.map(Arc::from))
+    }
+
+    /// Returns the person with this id.
+    pub fn person(&self, id: &str) -> Option<&Arc<Person>> {
+        self.people.get(id)
+    }
+
+    /// Iterates over the people, sorted by id and starting after the id `after`.
+    pub fn people(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Person>> {
+        self.people.after(after.map(Arc::from))
+    }
+
+    /// Returns the highest role that the bindings give to a person, or `None` if the person has no access.
+    pub fn role_of(&self, person: &Person) -> Option<Role> {
+        let matches = |binding: &&Arc<RoleBinding>| {
+            binding.audience.is_none()
+                && binding.issuer == person.issuer
+                && binding.claims.iter().all(|claim| person.claims.binary_search(claim).is_ok())
+        };
+        self.role_bindings.values().filter(matches).map(|binding| binding.role).max()
+    }
+}

@@ -1,0 +1,26 @@
+//! Role bindings: the rules that give a role to people and programs for whom an issuer vouches.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Role;
+
+/// The name of a claim, and one of its values.
+pub type Claim = (Arc<str>, Arc<str>);
+
+/// Gives a role to everyone who has certain claims at an issuer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoleBinding {
+    /// The name.
+    pub name: Arc<str>,
+    /// The URL of the issuer, exactly as in the claim `iss`.
+    pub issuer: Arc<str>,
+    /// With a value, the binding applies only to bearer JWTs for this audience. Without one, it applies only to people
+    /// who sign in.
+    pub audience: Option<Arc<str>>,
+    /// The claims that a caller must all have, sorted.
+    pub claims: Vec<Claim>,
+    /// The role.
+    pub role: Role,
+}

@@ -1,0 +1,76 @@
+//! Tests `ampora login`, `ampora logout` and `ampora context`. The browser tests cover the pages that they open.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Stdio;
+
+use ampora_rest::session::{CREATE_LOGIN_CODE, NewLoginCode};
+use ampora_test_kit::{Node, Output, Process, eventually, fetch};
+
+use super::assert_contains;
+use crate::AMPORA;
+
+fn run(home: &Path, line: &str) -> Output {
+    AMPORA.run(home, &line.split_whitespace().collect::<Vec<_>>())
+}
+
+/// Waits until a log has a link with this parameter, and returns its value.
+fn parameter(log: &Path, name: &str) -> String {
+    eventually("the link", || {
+        let text = fs::read_to_string(log).ok().filter(|text| text.ends_with("\n\n"))?;
+        Some(text.split_once(&format!("{name}="))?.1.split(['&', '\n']).next()?.to_owned())
+    })
+}
+
+/// Does what the page of the dashboard does when an administrator confirms.
+fn confirm(node: &Node, log: &Path) -> String {
+    node.call(&CREATE_LOGIN_CODE.call().body(&NewLoginCode { challenge: parameter(log, "challenge") })).code
+}
+
+#[test]
+fn a_login_lasts_until_the_logout_and_ignores_wrong_codes() {
+    let (node, home) = (AMPORA.start(&[]), tempfile::tempdir().unwrap());
+    let (home, log) = (home.path(), home.path().join("login.log"));
+    let login = Process::with_log(AMPORA.command(home).args(["login", &node.admin_url(), "--context", "prod"]), &log);
+    let callback = format!("http://127.0.0.1:{}/?code=", parameter(&log, "port"));
+    assert_eq!(fetch(&format!("{callback}1_admin-1_wrong")).status, 400);
+    assert_eq!(fetch(&format!("{callback}{}", confirm(&node, &log))).status, 200);
+    assert!(login.wait_for_exit().success(), "{}", login.log());
+    assert_contains(&login.log(), &["signed in as admin (admin), until ", "the current context is prod"]);
+
+    let file = home.join("ampora/contexts.json");
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    run(home, "groups list").ok();
+    let list = run(home, "context list -o json").ok();
+    assert!(list.contains(&node.admin_url()) && !list.contains("amp_"), "{list}");
+
+    let signed_in = fs::read(&file).unwrap();
+    run(home, "logout").ok();
+    assert_contains(&run(home, "groups list").failed(1), &["the context prod is signed out", "`ampora login`"]);
+    fs::write(&file, signed_in).unwrap();
+    assert_contains(&run(home, "groups list").failed(1), &["unauthenticated", "`ampora login` signs in again"]);
+}
+
+#[test]
+fn a_code_can_be_pasted_and_an_api_token_can_be_saved() {
+    let (node, home) = (AMPORA.start(&[]), tempfile::tempdir().unwrap());
+    let (home, log, url) = (home.path(), home.path().join("login.log"), node.admin_url());
+    let (input, mut keyboard) = std::io::pipe().unwrap();
+    let mut command = AMPORA.command(home);
+    command.args(["login", &url, "--paste", "--context", "pasted"]).stdin(input).stdout(Stdio::null());
+    let login = Process::spawn(command.stderr(fs::File::create(&log).unwrap()));
+    writeln!(keyboard, "{}", confirm(&node, &log)).unwrap();
+    assert!(login.wait_for_exit().success());
+
+    let viewer = super::json(&node, "tokens create reader --role viewer --owner Ada");
+    fs::write(home.join("token"), viewer["token"].as_str().unwrap()).unwrap();
+    assert_contains(&run(home, &format!("login {url} --token-file token --context reader")).ok(), &["ada (viewer)"]);
+    assert_contains(&run(home, "tokens list").failed(1), &["forbidden"]);
+    run(home, "tokens list --context pasted").ok();
+    run(home, "context use pasted").ok();
+    run(home, "tokens list").ok();
+    assert_eq!(run(home, "context remove pasted -o name").ok(), "reader\n");
+    assert_contains(&run(home, "context use pasted").failed(2), &["there is no context `pasted`"]);
+}
