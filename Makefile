@@ -133,6 +133,7 @@ NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
 	tests/interop/build.sh collector-common
 	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+	$(NPM) run nightly
 	cargo test --workspace --locked --lib -- gate::study::nightly::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
 	cargo test -p ampora-rollouts --locked --features mutants every_mutant

@@ -8,7 +8,7 @@ import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 export const TARGET = resolve('../../..', process.env.CARGO_TARGET_DIR ?? 'target')
-const AMPORA = process.env.AMPORA_BIN ?? join(TARGET, 'debug/ampora')
+export const AMPORA = process.env.AMPORA_BIN ?? join(TARGET, 'debug/ampora')
 
 /** Only a hang takes this long. */
 export const HANG_MS = 120_000
@@ -51,7 +51,7 @@ export class Program {
     this.name = executable === AMPORA ? args[0]! : basename(executable)
     this.child = spawn('setpriv', ['--pdeathsig', 'INT', executable, ...args], {
       cwd,
-      env: { ...env, TMPDIR: cwd },
+      env: { ...env, TMPDIR: cwd, XDG_CONFIG_HOME: cwd },
       detached: true,
     })
     this.child.on('close', () => (this.hasEnded = true))

@@ -71,6 +71,7 @@ export const VIEWS: Record<string, View> = {
   activity: { path: '/activity', text: 'was quarantined' },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },
+  'role-binding': { path: '/settings', act: clicks('New binding'), text: 'A caller must have them all' },
   'add-agents': { path: '/rollouts', act: clicks('Add agents'), text: 'Waiting for the first agent' },
   search: {
     path: '/configurations',

@@ -14,6 +14,9 @@ export class Relay {
   private fault?: Fault
   private readonly server = createServer({ keepAliveTimeout: 0 }, (from, to) => this.forward(from, to))
 
+  /** Chooses another node than `upstream` for a request, as a load balancer does. */
+  choose?: (path: string) => string
+
   private constructor(public upstream: string) {}
 
   static async start(upstream: string) {
@@ -34,7 +37,7 @@ export class Relay {
     const fault = url.startsWith('/api/') ? this.fault : undefined
     if (fault === 'silent') return
     if (typeof fault === 'number') return void to.writeHead(fault, { 'Retry-After': 1 }).end()
-    const call = request(this.upstream + url, { method, headers, agent: false }, (response) => {
+    const call = request((this.choose?.(url) ?? this.upstream) + url, { method, headers, agent: false }, (response) => {
       if (fault === 'lose-writes' && method !== 'GET') return to.destroy()
       to.writeHead(response.statusCode!, response.headers).flushHeaders()
       if (url.startsWith('/api/v1/events')) this.streams.add(to.on('close', () => this.streams.delete(to)))

@@ -1,5 +1,6 @@
 import { queryOptions } from '@tanstack/react-query'
 import { unwrap, api, ApiError, unwrapWrite, withSecret } from './client'
+import type { components } from './schema'
 
 /** The current user. Fails with 401 without a session. */
 export const sessionQuery = queryOptions({
@@ -8,8 +9,18 @@ export const sessionQuery = queryOptions({
   staleTime: 60_000,
 })
 
-/** Signs in with an API token or the code of a login link. */
-export const signIn = (credential: { token: string } | { code: string }) =>
+/** The identity provider. Its fields are null if there is none. */
+export const providerQuery = queryOptions({
+  queryKey: ['provider'],
+  queryFn: () => unwrap(api.GET('/api/v1/session/provider')),
+  staleTime: 60_000,
+})
+
+/** Begins a sign-in at the identity provider. The node refuses a page that is not one of the dashboard. */
+export const beginSignIn = (page: string) => unwrap(api.POST('/api/v1/session/provider', { body: { return_to: page } }))
+
+/** Signs in with an API token, the code of a login link, or the answer of the identity provider. */
+export const signIn = (credential: components['schemas']['SignIn']) =>
   unwrapWrite(api.POST('/api/v1/session', { body: credential }))
 
 /** Ends the browser session. It succeeds if the browser is signed out afterwards, whatever the response was. */
@@ -21,3 +32,6 @@ export const signOut = () =>
 
 /** Creates a single-use login link that is valid for a minute. */
 export const createLink = async () => withSecret(await unwrapWrite(api.POST('/api/v1/session/links')), 'url')
+
+/** Creates the code that signs in the command line with this challenge. It is valid for a minute. */
+export const createCode = (challenge: string) => unwrapWrite(api.POST('/api/v1/session/codes', { body: { challenge } }))

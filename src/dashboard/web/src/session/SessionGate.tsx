@@ -31,9 +31,16 @@ export function SessionGate({ children }: { children: ReactNode }) {
       .finally(() => setLinked(true))
   }, [client])
 
+  // Another user must not see the cached data, whether they have signed in here or in another tab.
+  const [firstName, setFirstName] = useState<string>()
+  if (session.data && firstName === undefined) setFirstName(session.data.name)
+  const isAnotherUser = firstName !== undefined && session.data?.name !== firstName
+  useEffect(() => {
+    if (isAnotherUser) location.reload()
+  }, [isAnotherUser])
+  if (isAnotherUser) return null
+
   const enter = (next: Session) => {
-    // Another user must not see the cached data.
-    if (session.data && session.data.name !== next.name) return location.reload()
     client.setQueryData(sessionQuery.queryKey, next)
     void refresh()
   }

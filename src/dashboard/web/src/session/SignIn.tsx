@@ -1,7 +1,7 @@
 import { Button, PasswordInput } from '@mantine/core'
-import { useMutation } from '@tanstack/react-query'
+import { useMutation, useQuery } from '@tanstack/react-query'
 import { useEffect, useState, type FormEvent } from 'react'
-import { signIn } from '~/api/session'
+import { providerQuery, signIn } from '~/api/session'
 import type { Session } from '~/api/types'
 import { Logo } from '~/ui/Logo'
 import { Note } from '~/ui/Note'
@@ -14,9 +14,11 @@ interface Props {
   onEnter: (session: Session) => void
 }
 
-/** The sign-in form for API tokens. It keeps the URL, so that a shared link works after signing in. */
+/** The sign-in form. It keeps the URL, so that a shared link works after signing in. */
 export default function SignIn({ problem, isFinished, onEnter }: Props) {
   const [token, setToken] = useState('')
+  const provider = useQuery(providerQuery)
+  const { issuer, public_url: home } = provider.data ?? {}
   const enter = useMutation({
     mutationFn: () => signIn({ token: token.trim() }),
     onSuccess: onEnter,
@@ -29,6 +31,10 @@ export default function SignIn({ problem, isFinished, onEnter }: Props) {
     enter.mutate()
   }
   const wrong = enter.error?.message ?? problem
+  // The form would move and lose its focus when the button of the provider appears.
+  if (provider.isPending && !provider.failureCount) return null
+  // A page behind the form may hold a draft, so another tab goes to the provider.
+  const to = isFinished ? '/' : location.pathname + location.search
   return (
     <main className={classes.page}>
       <form className={classes.form} onSubmit={submit}>
@@ -40,8 +46,22 @@ export default function SignIn({ problem, isFinished, onEnter }: Props) {
             <span role="alert">{wrong}</span>
           </Note>
         )}
+        {issuer && (
+          <>
+            <Button
+              component="a"
+              href={`${home}/sign-in/provider?${new URLSearchParams({ to })}`}
+              target={isFinished ? '_blank' : undefined}
+              variant="filled"
+              fullWidth
+            >
+              Sign in at {new URL(issuer).host}
+            </Button>
+            <p className={classes.or}>or</p>
+          </>
+        )}
         <PasswordInput
-          autoFocus
+          autoFocus={!issuer}
           label="API token"
           placeholder="amp_…"
           autoComplete="current-password"
@@ -50,7 +70,13 @@ export default function SignIn({ problem, isFinished, onEnter }: Props) {
           onChange={(event) => setToken(event.currentTarget.value)}
           visibilityToggleButtonProps={{ 'aria-label': 'Show the token', tabIndex: 0 }}
         />
-        <Button type="submit" variant="filled" fullWidth disabled={!token.trim()} loading={enter.isPending}>
+        <Button
+          type="submit"
+          variant={issuer ? 'default' : 'filled'}
+          fullWidth
+          disabled={!token.trim()}
+          loading={enter.isPending}
+        >
           Sign in
         </Button>
         <p className="quiet">

@@ -58,6 +58,7 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
       <tr>
         <th>Name</th>
         <th>Role</th>
+        <th>Owner</th>
         <th>Created</th>
         <th>Expires</th>
         <th>Browser sessions</th>
@@ -73,6 +74,7 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
             <b>{token.name}</b>
           </td>
           <td>{ROLES[token.role as Role]?.label ?? token.role}</td>
+          <td className={token.owner ? undefined : 'quiet'}>{token.owner ?? 'None'}</td>
           <td className="quiet">
             <Time at={token.created_at} />
             {token.created_by && ` by ${token.created_by}`}

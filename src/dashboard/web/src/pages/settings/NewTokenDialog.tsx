@@ -1,13 +1,14 @@
-import { Button, Modal, Radio, SegmentedControl, TextInput } from '@mantine/core'
-import { useMutation } from '@tanstack/react-query'
+import { Button, Modal, SegmentedControl, TextInput } from '@mantine/core'
+import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { createToken } from '~/api/access'
 import { useRefresh } from '~/api/refresh'
-import { ROLES, type Role } from '~/session/permission'
+import { sessionQuery } from '~/api/session'
+import type { Role } from '~/session/permission'
 import { CodeBlock } from '~/ui/Copy'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
-import classes from './SettingsPage.module.css'
+import { RoleField } from './RoleField'
 
 const DAY = 86_400
 const LIFETIMES = [
@@ -18,11 +19,14 @@ const LIFETIMES = [
 
 export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')
+  const person = useQuery(sessionQuery).data?.person
+  const [owner, setOwner] = useState(person ?? '')
   const [role, setRole] = useState<Role>('viewer')
   const [lifetime, setLifetime] = useState(LIFETIMES[0]!.value)
   const refresh = useRefresh()
   const create = useMutation({
-    mutationFn: () => createToken({ name: name.trim(), role, ttl_seconds: Number(lifetime) || undefined }),
+    mutationFn: () =>
+      createToken({ name: name.trim(), owner: owner.trim() || null, role, ttl_seconds: Number(lifetime) || undefined }),
     onSuccess: () => refresh(['tokens']),
   })
   const submit = (event: FormEvent) => {
@@ -48,17 +52,17 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
         <TextInput
           data-autofocus
           label="Name"
-          description="The person or program that uses it. Activity shows this name."
+          description="Activity shows it if the token has no owner."
           value={name}
           onChange={(event) => setName(event.currentTarget.value)}
         />
-        <Radio.Group label="Role" value={role} onChange={(next) => setRole(next as Role)}>
-          <div className={classes.roles}>
-            {Object.entries(ROLES).map(([key, { label, description }]) => (
-              <Radio key={key} value={key} label={label} description={description} />
-            ))}
-          </div>
-        </Radio.Group>
+        <TextInput
+          label="Owner"
+          description="The token counts as this person. Leave it empty for a program."
+          value={owner}
+          onChange={(event) => setOwner(event.currentTarget.value)}
+        />
+        <RoleField value={role} onChange={setRole} />
         <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
