@@ -466,6 +466,9 @@ pub enum Rejection {
     /// The name belongs to another account of the same provider.
     #[error("another account has already signed in as {0}; an administrator can remove that person")]
     PersonNameTaken(Arc<str>),
+    /// The notification does not exist.
+    #[error("there is no notification {0}")]
+    UnknownNotification(Arc<str>),
 }
 
 /// Why a change to the link to another cluster was rejected.

@@ -227,6 +227,11 @@ proposals! {
     DeleteRoleBinding(DeleteRoleBinding) in people::delete_role_binding,
     SignInPerson(SignInPerson) in people::sign_in_person,
     DeletePerson(DeletePerson) in people::delete_person,
+    PutNotification(PutNotification) in notifications::put_notification,
+    DeleteNotification(DeleteNotification) in notifications::delete_notification,
+    NoteAttempt(NoteAttempt) in notifications::note_attempt,
+    DropNotices(DropNotices) in notifications::drop_notices,
+    NoteLosses(NoteLosses) in notifications::note_losses,
 }
 
 impl Proposal {

@@ -348,3 +348,27 @@ pub const SECRET_BYTES_MAX: usize = 16 * 1024;
 
 /// The maximum number of data keys. Each rotation of the secrets key adds one, which stays while values need it.
 pub const DATA_KEYS_MAX: usize = 256;
+
+/// The maximum number of notifications. Every event is compared with each of them.
+pub const NOTIFICATIONS_MAX: usize = 256;
+
+/// The maximum size of the settings of a notification, as counted by [`super::sizes`].
+pub const NOTIFICATION_BYTES_MAX: usize = 4 * 1024;
+
+/// The maximum number of notices. Above the limit, the oldest is given up.
+pub const NOTICES_MAX: usize = 10_000;
+
+/// How long a notice waits for its delivery, in fleet time: 24 hours.
+pub const NOTICE_KEPT_MS: u64 = 86_400_000;
+
+/// The rows that a notice needs: the outbox, the new notice, and the removal of the oldest one.
+pub const NOTICE_ROWS: usize = 3;
+
+/// The maximum number of notices that one entry can remove.
+pub const NOTICES_STEP: usize = 256;
+
+/// The maximum number of groups whose losses of data one entry can announce.
+pub const LOSSES_STEP: usize = 64;
+
+/// The maximum number of destinations that a loss of data names.
+pub const LOSS_DESTINATIONS_MAX: usize = 8;

@@ -30,6 +30,7 @@ pub(crate) mod leases;
 mod levels;
 pub mod limits;
 mod load;
+pub(crate) mod notifications;
 pub(crate) mod people;
 mod read;
 pub(crate) mod regions;

@@ -10,6 +10,7 @@ mod backup;
 mod history;
 mod last_backup;
 mod log;
+mod notifications;
 mod people;
 mod proposals;
 mod regions;

@@ -229,6 +229,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::regions::proposals());
     samples.extend(super::secrets::proposals());
     samples.extend(super::teams::proposals());
+    samples.extend(super::notifications::proposals());
     samples.extend(access::tokens());
     samples.extend(super::people::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {

@@ -252,7 +252,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
-    [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows()].concat()
+    [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
 #[test]
@@ -334,6 +334,10 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Team("pay".into()),
         RowKey::RoleBinding("ci".into()),
         RowKey::Person("id".into()),
+        RowKey::Notification("chat".into()),
+        RowKey::Notice(300),
+        RowKey::Outbox,
+        RowKey::AnnouncedLoss("".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

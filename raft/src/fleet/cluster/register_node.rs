@@ -15,7 +15,7 @@ use crate::fleet::limits::{NODES_MAX, TEXT_BYTES_MAX};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Registration, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Node;
+use crate::records::{Node, NoticeKind, Subject};
 
 /// Registers a starting node. It gets a new epoch, and all sessions of its older epochs become void.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +70,7 @@ impl Command for RegisterNode {
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
             fleet.record_event(cx, "cluster", None, ("node.up", &self.name), after);
+            fleet.announce(cx, NoticeKind::NodeUp, None, Subject::Node { id: self.node, name: Arc::clone(&self.name) });
         }
         Ok(Registration { epoch })
     }

@@ -11,15 +11,15 @@ use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
-use crate::fleet::limits::{AUDIT_ROWS, RENEWALS_MAX};
+use crate::fleet::limits::{AUDIT_ROWS, NOTICE_ROWS, RENEWALS_MAX};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Rejection, TickResult};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Liveness;
+use crate::records::{Liveness, NoticeKind, Subject};
 
-/// The number of rows that change when a node is marked dead: the node, its liveness and an audit record. Each named
-/// lease of the node adds one more.
-const ROWS_PER_DEAD_NODE: usize = 2 + AUDIT_ROWS;
+/// The number of rows that change when a node is marked dead: the node, its liveness, an audit record and a notice. Each
+/// named lease of the node adds one more.
+const ROWS_PER_DEAD_NODE: usize = 2 + AUDIT_ROWS + NOTICE_ROWS;
 
 /// Renews liveness leases, then marks the nodes whose lease has expired as dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +102,7 @@ impl Fleet {
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
             self.record_event(cx, "cluster", None, ("node.down", &name), after);
+            self.announce(cx, NoticeKind::NodeDown, None, Subject::Node { id, name });
         }
     }
 

@@ -99,10 +99,11 @@ impl Fleet {
     }
 
     /// Stores a rollout under a new revision. That invalidates the steps which were planned before, and makes every
-    /// node check the desired configurations of its agents.
+    /// node check the desired configurations of its agents. A new state is announced.
     pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
         cx.effect(Effect::RolloutChanged { rollout: rollout.id });
         cx.effect(Effect::GroupChanged { name: Arc::clone(&rollout.group) });
+        self.announce_rollout(cx, &rollout);
         self.derived.index_rollout(&rollout);
         self.rollouts.put(cx, rollout.id, Rollout { revision: cx.index, ..rollout });
     }

@@ -11,7 +11,7 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::{AuditedChange, Json};
 use crate::fleet::context::Context;
 use crate::fleet::limits::{
-    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, PROGRESS_BYTES_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
+    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, NOTICE_ROWS, PROGRESS_BYTES_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
 };
 use crate::fleet::sizes::encoded_bytes;
 use crate::ids::{InstanceUid, RolloutId};
@@ -21,9 +21,9 @@ use crate::records::{
     Gate, GateAction, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan, RolloutState, StageState,
 };
 
-/// The rows that a step may change besides those of agents: the rollout, its group, two rows of quarantines, and an
-/// audit record.
-const ROWS_PER_STEP: usize = 4 + AUDIT_ROWS;
+/// The rows that a step may change besides those of agents: the rollout, its group, two rows of quarantines, an audit
+/// record and a notice.
+const ROWS_PER_STEP: usize = 4 + AUDIT_ROWS + NOTICE_ROWS;
 
 /// Moves rollouts. A move that is outdated or does not fit into the entry is ignored; the planner repeats it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

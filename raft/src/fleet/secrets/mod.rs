@@ -10,7 +10,7 @@ use super::Fleet;
 use super::context::Context;
 use super::limits::RELEASES_STEP;
 use crate::ids::ValueId;
-use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Secret, SecretValue};
+use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Sealed, Secret, SecretValue};
 
 impl Fleet {
     /// Returns a secret of a team, or one without a team.
@@ -31,6 +31,12 @@ impl Fleet {
     /// Iterates over the current and earlier values of all secrets.
     pub fn secret_values(&self) -> impl Iterator<Item = &Arc<SecretValue>> {
         self.secret_values.values()
+    }
+
+    /// Iterates over everything that data keys have encrypted.
+    fn sealed(&self) -> impl Iterator<Item = &Sealed> {
+        let of_notifications = self.notifications.values().flat_map(|notification| notification.settings.sealed());
+        self.secret_values().map(|value| &value.sealed).chain(of_notifications)
     }
 
     /// Returns the encrypted keys.

@@ -36,7 +36,7 @@ impl Command for PutKeyring {
             return Err(Rejection::ChangeOutdated);
         }
         let newest = self.data_keys.last().map(|(id, _)| *id);
-        let needed: BTreeSet<_> = fleet.secret_values().map(|value| value.sealed.key).chain(newest).collect();
+        let needed: BTreeSet<_> = fleet.sealed().map(|sealed| sealed.key).chain(newest).collect();
         let data_keys: Vec<_> = self.data_keys.iter().filter(|(id, _)| needed.contains(id)).cloned().collect();
         if data_keys.len() > DATA_KEYS_MAX {
             return Err(limit_reached("keys whose values are still in use", DATA_KEYS_MAX));

@@ -76,8 +76,11 @@ audiences! {
     Node: _ => Audience::AllTeams,
     Peer: _ => Audience::AllTeams,
 
+    GroupLoss: _ => Audience::NoTeam,
     JoinToken: _ => Audience::NoTeam,
     Lease: _ => Audience::NoTeam,
+    Notice: _ => Audience::NoTeam,
+    Notification: _ => Audience::NoTeam,
     Person: _ => Audience::NoTeam,
     RoleBinding: _ => Audience::NoTeam,
     StageEdits: _ => Audience::NoTeam,

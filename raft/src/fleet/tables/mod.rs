@@ -97,6 +97,14 @@ declare::tables! {
     37 role_bindings: Table<RoleBinding> as RoleBinding(name: Arc<str>), parts: 2, user_data: "role bindings";
     /// A person who has signed in at the identity provider.
     38 people: Table<Person> as Person(id: Arc<str>), parts: 5;
+    /// A notification.
+    39 notifications: Table<Notification> as Notification(name: Arc<str>), parts: 2, user_data: "notifications";
+    /// An event that waits for its delivery.
+    40 notices: Table<Notice> as Notice(seq: u64), parts: 1;
+    /// The counters of the notices.
+    41 outbox: Single<Outbox> as Outbox, parts: 5;
+    /// A loss of data that has been announced and has not ended.
+    42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
 }
 
 /// Describes the rows of one table.

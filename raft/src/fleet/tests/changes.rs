@@ -137,7 +137,7 @@ impl Log {
     }
 
     /// Applies an operator's command to the newest rollout.
-    fn steer(&mut self, command: RolloutCommand) -> Result<Changed, Rejection> {
+    pub(super) fn steer(&mut self, command: RolloutCommand) -> Result<Changed, Rejection> {
         self.change(Edit::Steer { rollout: self.newest().id, command })
     }
 

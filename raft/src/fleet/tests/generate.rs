@@ -5,6 +5,7 @@
 
 pub(super) mod changes;
 mod cluster;
+mod notifications;
 mod secrets;
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -301,6 +302,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         2 => tokens().boxed(),
         1 => secrets::proposals().boxed(),
         1 => people::proposals().boxed(),
+        1 => notifications::proposals().boxed(),
         4 => cluster::proposals().boxed(),
         1 => cluster::under_lease(dispatches()).boxed(),
         1 => cluster::under_lease(cluster::under_lease(changes::rollouts())).boxed(),

@@ -18,6 +18,7 @@ mod labels;
 pub(crate) mod levels;
 mod limits;
 mod model;
+mod notifications;
 mod people;
 mod properties;
 mod regions;

@@ -274,6 +274,10 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
                 (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
             }
         }
+        Proposal::PutNotification(put) => put.replaces = fleet.notification(&put.name).map(|stored| stored.revision),
+        Proposal::NoteAttempt(note) => {
+            note.revision = fleet.notification(&note.notification).map_or(0, |it| it.revision)
+        }
         Proposal::ForgetAgent(ForgetAgent { agent, fence }) => *fence = fence.and(fence_of(*agent)),
         Proposal::Retention(Retention::RetireDispatches { dispatches }) => {
             dispatches.extend(fleet.dispatches(None).map(|dispatch| dispatch.id).take(3));

@@ -10,8 +10,9 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 use super::generate::changes::{changes, reports, rollouts};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
+use super::notifications::{first_keyring, settings};
 use super::*;
-use crate::proposal::{ByOperator, ProposerKind, PutRolloutRules};
+use crate::proposal::{ByOperator, ProposerKind, PutNotification, PutRolloutRules};
 use crate::records::{ConfigReport, ConfigStatus, RolloutRules, Synopsis};
 use crate::rows::RowKey;
 
@@ -41,8 +42,8 @@ fn count_kind(effective: &KindCounts, audited: &KindCounts, entry: &Entry, appli
     }
 }
 
-/// Returns entries that create a group of three agents and start the rollout of version 2. If `has_failure` is set,
-/// that version then fails on one agent. Random logs rarely reach these states.
+/// Returns entries that create a notification and a group of three agents, and start the rollout of version 2. If
+/// `has_failure` is set, that version then fails on one agent. Random logs rarely reach these states.
 fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
     let register = Proposal::RegisterNode(RegisterNode {
@@ -55,7 +56,8 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let claims = (0..3).map(|n| claim_described(n, env_update("a"))).collect();
     let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: u64::MAX };
     let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
-    let mut proposals = vec![register, batch(NODE, Epoch(1), 1, claims), rules];
+    let notify = PutNotification { name: text.clone(), replaces: None, settings: settings("*", None) }.into();
+    let mut proposals = vec![register, batch(NODE, Epoch(1), 1, claims), rules, first_keyring(), notify];
     for n in [1, 2] {
         proposals.push(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
         proposals.push(Proposal::CreateVersion(CreateVersion {

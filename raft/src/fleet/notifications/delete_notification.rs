@@ -1,0 +1,39 @@
+//! `DeleteNotification`: removes a notification.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::put_notification::audited;
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::KEY_BYTES_MAX;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::Outbox;
+
+/// Removes a notification. Its backlog is not delivered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteNotification {
+    /// The name.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteNotification {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let name = &self.name;
+        check_length(name, KEY_BYTES_MAX, "name of a notification")?;
+        let removed = fleet.notifications.remove(cx, name);
+        let removed = removed.ok_or_else(|| Rejection::UnknownNotification(Arc::clone(name)))?;
+        let mut outbox = Outbox::clone(&fleet.outbox);
+        outbox.dropped.remove(name);
+        fleet.outbox.set(cx, outbox);
+        cx.audit("notification.delete", name, audited(&removed.settings, Some(&removed.settings)), Json::Null);
+        Ok(())
+    }
+}

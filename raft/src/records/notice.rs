@@ -1,0 +1,144 @@
+//! Notices: the events that wait in the fleet until every notification that wants them has delivered them.
+//!
+//! A notice holds facts. The crate `notifications` puts them into words, so a new wording changes no stored byte.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{NodeId, RolloutId};
+
+/// An event that some notification wanted when it happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// The position among all notices, from 1.
+    pub seq: u64,
+    /// The lineage of the cluster at the time. With `seq`, it identifies the notice across clusters and restores.
+    pub lineage: u128,
+    /// Wall time of the event, for display.
+    pub at: WallTime,
+    /// Fleet time of the event.
+    pub at_fleet: FleetTime,
+    /// The kind.
+    pub kind: NoticeKind,
+    /// The group that the event concerns.
+    pub group: Option<Arc<str>>,
+    /// The facts.
+    pub subject: Subject,
+}
+
+/// Declares [`NoticeKind`] from a list of `Variant = "name"`.
+macro_rules! kinds {
+    ($($(#[$doc:meta])+ $variant:ident = $name:literal,)+) => {
+        /// The kind of a notice. New variants must be added at the end.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum NoticeKind {
+            $($(#[$doc])+ $variant,)+
+        }
+
+        impl NoticeKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// Returns the name in messages and patterns.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// A rollout was created.
+    RolloutStarted = "rollout.started",
+    /// A stage has passed, and waits for an operator.
+    RolloutWaiting = "rollout.waiting",
+    /// An operator, a gate or a restore paused a rollout.
+    RolloutPaused = "rollout.paused",
+    /// A paused rollout continues.
+    RolloutResumed = "rollout.resumed",
+    /// An operator or a gate began a rollback.
+    RolloutRollingBack = "rollout.rolling_back",
+    /// Every connected agent has been restored.
+    RolloutRolledBack = "rollout.rolled_back",
+    /// A rollback left agents without a way back.
+    RolloutFailed = "rollout.failed",
+    /// The group runs the release.
+    RolloutSucceeded = "rollout.succeeded",
+    /// A rollout was withdrawn.
+    RolloutCancelled = "rollout.cancelled",
+    /// A later rollout took the place of a rollout.
+    RolloutReplaced = "rollout.replaced",
+    /// Agents of a group lose data.
+    DataLoss = "data_loss",
+    /// The agents of a group no longer report lost data.
+    DataLossEnded = "data_loss.ended",
+    /// A node was declared dead.
+    NodeDown = "node.down",
+    /// Such a node has returned.
+    NodeUp = "node.up",
+}
+
+impl NoticeKind {
+    /// Returns `true` if `pattern` is `*`, the name of the kind, or the first word of the name followed by `.*`.
+    pub fn matches(self, pattern: &str) -> bool {
+        let name = self.as_str();
+        pattern == "*" || pattern == name || pattern.strip_suffix(".*") == name.split('.').next()
+    }
+}
+
+/// The facts of a notice. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A rollout.
+    Rollout {
+        /// The id.
+        id: RolloutId,
+        /// The configuration that it rolls out.
+        configuration: Arc<str>,
+        /// The number of the version.
+        version: u32,
+        /// The actor that caused the event.
+        actor: Arc<str>,
+        /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
+        reason: Arc<str>,
+        /// The number of agents that ran the release at the last census.
+        confirmed: u32,
+        /// The number of agents that keep the release after a rollback.
+        stranded: u32,
+    },
+    /// A loss of data.
+    Loss(GroupLoss),
+    /// A node.
+    Node {
+        /// The id.
+        id: NodeId,
+        /// The display name.
+        name: Arc<str>,
+    },
+}
+
+/// The data that the agents of one group lose.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupLoss {
+    /// The number of agents at the place where most of them lose data.
+    pub agents: u32,
+    /// The signals.
+    pub signals: BTreeSet<Signal>,
+    /// The destinations, as the agents name them. At most [`crate::fleet::limits::LOSS_DESTINATIONS_MAX`].
+    pub destinations: BTreeSet<Arc<str>>,
+}
+
+/// The counters of all notices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outbox {
+    /// The position of the latest notice; 0 before the first.
+    pub last: u64,
+    /// The number of messages that each notification has given up. Notifications without any are omitted.
+    pub dropped: BTreeMap<Arc<str>, u64>,
+}

@@ -1,0 +1,79 @@
+//! Notifications: the receivers to which the cluster posts its notices.
+
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::{Notice, Sealed};
+
+/// A receiver of messages, and how far it has got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notification {
+    /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
+    pub name: Arc<str>,
+    /// The values that an administrator has chosen.
+    pub settings: NotificationSettings,
+    /// The log index of the last change of `settings`.
+    pub revision: u64,
+    /// Wall time of that change, for display.
+    pub changed_at: WallTime,
+    /// The actor that made that change.
+    pub changed_by: Arc<str>,
+    /// The position up to which it waits for no notice.
+    pub cursor: u64,
+    /// Wall time of the last delivery, for display.
+    pub delivered_at: Option<WallTime>,
+    /// Set if the last attempt with these settings failed.
+    pub failure: Option<SendFailure>,
+}
+
+impl Notification {
+    /// Returns `true` if the notice has yet to be delivered to this receiver.
+    pub fn waits_for(&self, notice: &Notice) -> bool {
+        let NotificationSettings { kinds, group, .. } = &self.settings;
+        notice.seq > self.cursor
+            && (group.is_none() || *group == notice.group)
+            && kinds.iter().any(|pattern| notice.kind.matches(pattern))
+    }
+}
+
+/// The settings of a notification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotificationSettings {
+    /// The URL, encrypted with a data key.
+    pub url: Sealed,
+    /// The key that signs messages, encrypted with a data key.
+    pub signing_key: Option<Sealed>,
+    /// The form of the messages.
+    pub format: MessageFormat,
+    /// The patterns of the wanted kinds; see [`NoticeKind::matches`](super::NoticeKind::matches).
+    pub kinds: Vec<Arc<str>>,
+    /// If set, only the notices of this group are wanted.
+    pub group: Option<Arc<str>>,
+}
+
+impl NotificationSettings {
+    /// Iterates over the encrypted values.
+    pub fn sealed(&self) -> impl Iterator<Item = &Sealed> {
+        std::iter::once(&self.url).chain(&self.signing_key)
+    }
+}
+
+/// The form of a message. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MessageFormat {
+    /// An object for programs.
+    Json,
+    /// A text for Slack's incoming webhooks.
+    Slack,
+}
+
+/// An unbroken series of failed attempts to send a message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SendFailure {
+    /// Wall time of the first attempt, for display.
+    pub since: WallTime,
+    /// The error of the last attempt. It contains no part of the URL.
+    pub error: Arc<str>,
+}
