@@ -12,6 +12,7 @@ mod deploy;
 mod history;
 mod interop;
 mod listeners;
+mod notifications;
 mod operations;
 mod peer;
 mod regions;

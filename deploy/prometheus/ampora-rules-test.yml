@@ -251,19 +251,19 @@ tests:
               summary: "History of a is waiting in its spool."
               action: ampora status shows why Postgres does not take it
 
-  - name: AmporaWebhookFailing
+  - name: AmporaNotificationsDelayed
     interval: 1m
     input_series:
-      - {series: 'ampora_webhook_failures_total{job="ampora",instance="a"}', values: '0x30 1x60 8x30'}
+      - {series: 'ampora_notification_delay_seconds{job="ampora",instance="a"}', values: '0+60x30'}
     alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaWebhookFailing, exp_alerts: []}
-      - eval_time: 2h
-        alertname: AmporaWebhookFailing
+      - {eval_time: 10m, alertname: AmporaNotificationsDelayed, exp_alerts: []}
+      - eval_time: 20m
+        alertname: AmporaNotificationsDelayed
         exp_alerts:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
-              summary: The webhook does not accept notifications.
-              action: the log gives the error; ampora groups list shows the quarantines
+              summary: The messages of a notification are not being delivered.
+              action: ampora notifications list shows the error
 
   - name: AmporaAgentsUnhealthy
     interval: 1m

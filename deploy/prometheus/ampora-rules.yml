@@ -227,9 +227,10 @@ groups:
           summary: "History of {{ $labels.instance }} is waiting in its spool."
           action: ampora status shows why Postgres does not take it
 
-      - alert: AmporaWebhookFailing
-        expr: sum by (job, namespace) (increase(ampora_webhook_failures_total{job="ampora"}[1h])) > 2
+      - alert: AmporaNotificationsDelayed
+        expr: max by (job, namespace) (ampora_notification_delay_seconds{job="ampora"}) > 300
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The webhook does not accept notifications.
-          action: the log gives the error; ampora groups list shows the quarantines
+          summary: The messages of a notification are not being delivered.
+          action: ampora notifications list shows the error

@@ -6,6 +6,7 @@ use ampora_api::Dashboard;
 use ampora_api::http::hosts::Hosts;
 use ampora_api::http::settings::RelyingParty;
 use ampora_base::config::{Auth, Config};
+use ampora_notifications::Sender;
 
 pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api::http::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -24,6 +25,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         relying_party: config.admin.public_url.as_ref().and_then(|url| RelyingParty::new(&config.oidc, url)),
         opamp_path: config.opamp.path.clone(),
         opamp_tls: config.opamp.tls.is_configured(),
+        sender: Sender::new(config),
         dashboard,
         limits: ampora_api::http::settings::Limits::default(),
     }

@@ -2,11 +2,13 @@
 //! the node that holds its lease.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_agents::duties::backup::BackupDuty;
 use ampora_agents::duties::deliveries;
 use ampora_agents::duties::export;
 use ampora_agents::duties::leases::{self, LeaseGuard};
+use ampora_agents::duties::notifications;
 use ampora_agents::duties::retention::exported::ExportProgress;
 use ampora_agents::duties::retention::postgres;
 use ampora_agents::duties::retention::tokens;
@@ -18,6 +20,7 @@ use ampora_agents::{batches, delivery, enrollment, homes, liveness, reconcile, s
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_history::postgres::PostgresHandle;
+use ampora_notifications::Sender;
 use ampora_storage::store::Store;
 use tokio::runtime::Handle;
 
@@ -77,19 +80,16 @@ pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &
     ));
 }
 
-/// Starts the duties that every cluster needs: rollouts, deliveries and retention.
+/// Starts the duties that every cluster needs: rollouts, notifications, deliveries and retention.
 fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progress: &ExportProgress, duties: &Tasks) {
     let lock_delay = config.dispatch.leader_lease;
     let lease_arguments = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (agent_server, name, delay, stop) = lease_arguments(leases::ROLLOUT);
-    let url = config.rollout.webhook_url.clone();
-    let roll_out = move |lease: LeaseGuard| {
-        let notify = rollout::webhook::perform(lease.clone(), url.clone());
-        async move {
-            tokio::join!(rollout::perform(lease), notify);
-        }
-    };
-    duties.spawn(leases::hold(agent_server, name, delay, stop, roll_out));
+    duties.spawn(leases::hold(agent_server, name, delay, stop, rollout::perform));
+    // A repeated message is harmless, so the next holder need not wait. It may have to report the loss of the last one.
+    let sender = Sender::new(config);
+    let notify = move |lease| notifications::perform(lease, sender.clone());
+    duties.spawn(leases::hold(server.clone(), leases::NOTIFICATIONS, Duration::ZERO, duties.stopping(), notify));
     let (agent_server, name, delay, stop) = lease_arguments(leases::DELIVERIES);
     duties.spawn(leases::hold(agent_server, name, delay, stop, deliveries::perform));
     let (agent_server, name, delay, stop) = lease_arguments(leases::RETENTION);

@@ -39,6 +39,7 @@ pub mod events;
 pub mod flow;
 pub mod groups;
 pub mod join;
+pub mod notifications;
 pub mod onboarding;
 pub mod people;
 pub mod probes;

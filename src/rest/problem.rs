@@ -152,6 +152,8 @@ codes! {
     NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is quarantined";
     /// The group has no previous version.
     NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no version to revert to";
+    /// No notification has this name.
+    NotificationNotFound = "notification_not_found", NOT_FOUND, false, "no such notification";
     /// The change timed out after it was submitted, and may have taken effect.
     OutcomeUnknown = "outcome_unknown", GATEWAY_TIMEOUT, true, "the outcome is not known";
     /// Too many requests or changes are pending.

@@ -44,6 +44,7 @@ named_enum! {
         SecretsKeyNotExported = "secrets_key_not_exported",
         SecretsLost = "secrets_lost",
         SecretsRevoked = "secrets_revoked",
+        NotificationFailing = "notification_failing",
     }
 }
 

@@ -8,7 +8,7 @@ use ampora_base::entropy;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{KeyId, ValueId};
 use ampora_raft::proposal::PutKeyring;
-use ampora_raft::records::{EncryptedValue, Keyring};
+use ampora_raft::records::{EncryptedValue, Keyring, Sealed};
 use parking_lot::{Mutex, RwLock};
 
 use crate::{Key, KeyFile, KeyFileError, Scrubber};
@@ -202,6 +202,20 @@ impl Contents {
         Ok(EncryptedValue { id, sealed, has_brace: value.contains('{') })
     }
 
+    /// Encrypts a credential that the nodes use themselves. `owner` names the record and the field that hold it.
+    ///
+    /// # Errors
+    /// Fails if this node cannot open the keyring.
+    pub fn seal_credential(&self, keyring: &Keyring, owner: &str, credential: &[u8]) -> Result<Sealed, MissingKey> {
+        Ok(self.newest_data_key(keyring)?.seal(&credential_purpose(owner), credential))
+    }
+
+    /// Decrypts the result of [`Self::seal_credential`]. Returns `None` if this node lacks the key, or if the credential
+    /// was changed or has another owner.
+    pub fn open_credential(&self, owner: &str, sealed: &Sealed) -> Option<Vec<u8>> {
+        self.data_keys.get(&sealed.key)?.open(&credential_purpose(owner), sealed)
+    }
+
     /// Returns a digest of `message` that may be stored, because it confirms no guess without the secrets key.
     ///
     /// # Errors
@@ -224,6 +238,11 @@ impl fmt::Debug for Contents {
 /// Binds a ciphertext to its secret, so that nobody can move it to a secret with other hosts in a backup.
 fn purpose(name: &str, id: ValueId) -> Vec<u8> {
     [&id.0, name.as_bytes()].concat()
+}
+
+/// Binds a ciphertext to its owner. No name of a secret ends with a colon, so it cannot become a value for agents.
+fn credential_purpose(owner: &str) -> Vec<u8> {
+    [owner.as_bytes(), b":"].concat()
 }
 
 #[cfg(test)]

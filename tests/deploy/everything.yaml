@@ -9,7 +9,6 @@ admin:
   tlsSecret: certificate
   ingress: {enabled: true, host: ampora.example.com}
 postgres: {existingSecret: database}
-webhook: {existingSecret: chat}
 config:
   node: {drain_seconds: 60}
   opamp: {max_message_bytes: 20971520}

@@ -8,6 +8,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use ampora_rest::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::{Cluster, Process, source};
@@ -129,7 +130,7 @@ fn every_alert_fires_and_every_panel_has_data() {
         "opamp.max_connections=20",
         "backup.directory=missing",
         "backup.interval_seconds=10",
-        "rollout.webhook_url=http://127.0.0.1:1/",
+        "notifications.allowed_networks=127.0.0.1",
     ]);
     prometheus.wait_for_alerts(&["NotScraped"]);
     prometheus.scrape(&cluster);
@@ -151,7 +152,9 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
         cluster[1].simulate_agents("--count 22 --profile refusing --label conf=edge --seed 1")
     });
-    prometheus.assert_fires_after(&["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"], || {
+    prometheus.assert_fires_after(&["VersionQuarantined", "ConfigNotApplied", "NotificationsDelayed"], || {
+        let nobody = PutNotification { url: Some("http://127.0.0.1:1/".to_owned()), ..PutNotification::default() };
+        cluster[1].call(&PUT_NOTIFICATION.at(["chat"]).body(&nobody));
         cluster[1].assign("edge", "bad: simulate-bad\n")
     });
     cluster[1].assign("edge", "good: 1\n");

@@ -148,3 +148,21 @@ fn the_next_leader_gathers_the_evidence_of_a_soak_from_all_owners() {
     let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
     assert!(rollout.gate == Some(Gate::Data) && has_all_agents(&rollout), "{rollout:#?}");
 }
+
+mod nightly {
+    use super::*;
+    use crate::notifications::receiver::{ALLOW_RECEIVERS, Receiver};
+
+    #[test]
+    fn a_lasting_loss_of_data_is_announced() {
+        let (node, receiver) = (AMPORA.start(&[ALLOW_RECEIVERS]), Receiver::start());
+        receiver.subscribe(&node, "pager", &["data_loss"]);
+        let mut site = Site::start([&node; 2]);
+        let message = within(Duration::from_secs(180)).every(Duration::from_millis(500)).until("the message", || {
+            site.collectors.iter_mut().for_each(|collector| collector.work(site.clock, true));
+            receiver.messages().pop()
+        });
+        assert_eq!(message["text"], "Agents of all lose data.");
+        assert_eq!(message["reason"], "at least 4 agents lost logs");
+    }
+}

@@ -3,11 +3,11 @@
 mod changes;
 mod data_gate;
 mod fleet;
+mod notifications;
 mod parts;
 mod reports;
 mod stages;
 mod telemetry;
-mod webhook;
 
 use std::time::Duration;
 

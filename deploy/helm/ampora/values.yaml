@@ -55,10 +55,8 @@ admin:
     tlsSecret: ""
     annotations: {}
 
-# Secrets with a URL under the key `url`: of Postgres for history, and of the webhook for quarantines.
+# A Secret with the URL of Postgres, for history, under the key `url`.
 postgres:
-  existingSecret: ""
-webhook:
   existingSecret: ""
 
 # Further keys of docs/configuration.md by section, such as `log: {level: debug}`.

@@ -30,6 +30,8 @@ pub const BACKUP: &str = "backup";
 pub const ROLLOUT: &str = "rollout";
 /// The lease for expanding dispatches, expiring overdue deliveries and finishing those of failed nodes.
 pub const DELIVERIES: &str = "deliveries";
+/// The lease for delivering the messages of notifications.
+pub const NOTIFICATIONS: &str = "notifications";
 /// The lease for removing expired data from the fleet.
 pub const RETENTION: &str = "retention";
 /// The lease for exporting audit records and finished deliveries to Postgres.

@@ -4,5 +4,6 @@ pub mod backup;
 pub mod deliveries;
 pub mod export;
 pub mod leases;
+pub mod notifications;
 pub mod retention;
 pub mod rollout;

@@ -63,6 +63,7 @@ impl From<Rejection> for Problem {
             Rejection::PersonNameTaken(_) => Code::Forbidden,
             Rejection::Region(rejection) => region_code(rejection),
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
+            Rejection::UnknownNotification(_) => Code::NotificationNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::config::Config;
+use ampora_notifications::Sender;
 pub use ampora_oidc::RelyingParty;
 
 use crate::Dashboard;
@@ -39,6 +41,8 @@ pub struct Settings {
     pub opamp_path: String,
     /// Whether the OpAMP listener uses TLS.
     pub opamp_tls: bool,
+    /// Checks the URLs of notifications, and sends their test messages.
+    pub sender: Sender,
     /// The files served at `/`.
     pub dashboard: Dashboard,
     /// Limits of one listener.
@@ -62,6 +66,7 @@ impl Default for Settings {
             relying_party: None,
             opamp_path: "/v1/opamp".to_owned(),
             opamp_tls: false,
+            sender: Sender::new(&Config::default()),
             dashboard: Dashboard::default(),
             limits: Limits::default(),
         }

@@ -20,6 +20,7 @@ use crate::http::backend::RaftStatus;
 use crate::http::backend::{SubsystemHealth, SubsystemState};
 use crate::resources::agents::response::AgentPresenter;
 use crate::resources::backup_age::BackupAge;
+use crate::resources::notifications;
 
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
 const STRIDE: usize = 64;
@@ -90,6 +91,7 @@ async fn update_gauges(api: &Api) {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
     set_rollout_gauges(&api.backend.view().fleet);
+    notifications::health::set_gauges(&api.backend.view().fleet, api.backend.now().fleet_time);
     set_agent_gauges(&count_fleet(api).await);
 }
 

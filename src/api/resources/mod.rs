@@ -14,6 +14,7 @@ pub(crate) mod events;
 pub(crate) mod flow;
 pub(crate) mod gauges;
 pub(crate) mod groups;
+pub(crate) mod notifications;
 pub(crate) mod onboarding;
 pub(crate) mod people;
 pub(crate) mod probes;
@@ -35,6 +36,7 @@ pub(crate) const ALL: &[Resource] = &[
     configurations::RESOURCE,
     groups::RESOURCE,
     secrets::RESOURCE,
+    notifications::RESOURCE,
     rollouts::RESOURCE,
     dispatches::RESOURCE,
     cluster::RESOURCE,

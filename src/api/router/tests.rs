@@ -78,6 +78,7 @@ async fn each_route_requires_the_expected_role() {
             "/api/v1/role-bindings",
             "/api/v1/tokens",
             "/api/v1/secrets-key/",
+            "/api/v1/notifications",
             "/api/v1/enrollment-tokens",
         ];
         let area = route.endpoint.path.split('/').nth(3).unwrap_or_default();

@@ -45,13 +45,13 @@ fn warnings(file: &str, variables: &[(&str, &str)]) -> String {
 
 #[test]
 fn a_secret_in_a_file_that_everybody_can_read_causes_a_warning() {
-    let secret = "rollout: {webhook_url: 'https://chat.example/hunter2'}";
+    let secret = "postgres: {url: 'postgres://ampora:hunter2@localhost/ampora'}";
     for (text, mode, count) in [(secret, 0o644, 1), (secret, 0o640, 0), ("log: {level: warn}", 0o644, 0)] {
         let (_dir, path) = temp_config(text);
         std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
         let warnings = load(&Sources { file: Some(path), ..Sources::default() }).unwrap().warnings;
         assert_eq!(warnings.len(), count, "{text}, {mode:o}: {warnings:?}");
-        assert!(warnings.iter().all(|text| text.contains("`rollout.webhook_url`") && !text.contains("hunter2")));
+        assert!(warnings.iter().all(|text| text.contains("`postgres.url`") && !text.contains("hunter2")));
     }
 }
 

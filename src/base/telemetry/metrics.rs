@@ -47,6 +47,7 @@ impl Metrics {
         describe_leases();
         describe_fleet();
         describe_backups();
+        describe_notifications();
         describe_limits();
         describe_raft();
         describe_tls();
@@ -63,7 +64,8 @@ impl Metrics {
             names::SLOW_READERS,
             names::BACKUP_FAILURES,
             names::ACCEPT_ERRORS,
-            names::WEBHOOK_FAILURES,
+            names::NOTIFICATIONS_DELIVERED,
+            names::NOTIFICATION_FAILURES,
             names::FULL_STATES_ASKED,
             names::FULL_STATES_DEFERRED,
             names::FULL_STATE_BYTES,
@@ -160,9 +162,16 @@ fn describe_fleet() {
         names::CONFIG_QUARANTINED,
         "Configuration versions that failed on too many agents of a group and are not offered there"
     );
-    describe_counter!(names::WEBHOOK_FAILURES, "Failed calls of the webhook");
     describe_gauge!(names::HEALTH_STATE, "State of a part of this node: 0 ok, 1 degraded, 2 failed");
     describe_gauge!(names::BUILD_INFO, "Always 1; its labels name the build");
+}
+
+fn describe_notifications() {
+    describe_counter!(names::NOTIFICATIONS_DELIVERED, "Messages that a receiver has accepted from this node");
+    describe_counter!(names::NOTIFICATION_FAILURES, "Failed attempts of this node to send a message");
+    describe_gauge!(names::NOTIFICATIONS_WAITING, "Events that some notification has yet to deliver");
+    describe_gauge!(names::NOTIFICATION_DELAY, Unit::Seconds, "Age of the oldest event that waits for its delivery");
+    describe_gauge!(names::NOTIFICATIONS_DROPPED, "Messages that the existing notifications have given up");
 }
 
 fn describe_raft() {

@@ -51,8 +51,16 @@ pub const AGENTS_CONFIG: &str = "ampora_agents_config";
 pub const AGENTS_UNHEALTHY: &str = "ampora_agents_unhealthy";
 /// Gauge: versions that are quarantined, over all groups.
 pub const CONFIG_QUARANTINED: &str = "ampora_config_quarantined";
-/// Counter: attempts to call the webhook that failed.
-pub const WEBHOOK_FAILURES: &str = "ampora_webhook_failures_total";
+/// Counter: messages that a receiver has accepted from this node.
+pub const NOTIFICATIONS_DELIVERED: &str = "ampora_notifications_delivered_total";
+/// Counter: failed attempts of this node to send a message.
+pub const NOTIFICATION_FAILURES: &str = "ampora_notification_failures_total";
+/// Gauge: events that some notification has yet to deliver.
+pub const NOTIFICATIONS_WAITING: &str = "ampora_notifications_waiting";
+/// Gauge: the age of the oldest of these events.
+pub const NOTIFICATION_DELAY: &str = "ampora_notification_delay_seconds";
+/// Gauge: messages that the existing notifications have given up.
+pub const NOTIFICATIONS_DROPPED: &str = "ampora_notifications_dropped";
 /// Gauge: stored rollouts, by `state`.
 pub const ROLLOUTS: &str = "ampora_rollouts";
 /// Counter: state changes of rollouts, by `from` and `to`.

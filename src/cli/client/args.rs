@@ -8,6 +8,7 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
+    notifications::NotificationsCommand,
     people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
     secrets::SecretsCommand, teams::TeamsCommand,
     times::parse_time, tokens::TokensCommand,
@@ -39,6 +40,8 @@ Examples:
     Groups(ResourceArgs<GroupsCommand>),
     /// Store values that agents get and nobody reads back
     Secrets(ResourceArgs<SecretsCommand>),
+    /// Send messages about rollouts, lost data and lost nodes to chats and programs
+    Notifications(ResourceArgs<NotificationsCommand>),
     /// Make configurations and groups match the files in a directory
     #[command(after_help = "\
 DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
@@ -104,6 +107,7 @@ impl ClientCommand {
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
             Self::Secrets(resource) => &mut resource.connection,
+            Self::Notifications(resource) => &mut resource.connection,
             Self::Apply(args) => &mut args.connection,
             Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,

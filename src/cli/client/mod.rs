@@ -44,6 +44,7 @@ mod input;
 mod instruct;
 mod login;
 mod naming;
+mod notifications;
 mod output;
 mod people;
 mod plan;
@@ -188,6 +189,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
         ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
         ClientCommand::Secrets(resource) => secrets::run(context, resource.command).await,
+        ClientCommand::Notifications(resource) => notifications::run(context, resource.command).await,
         ClientCommand::Apply(args) => directory::apply::run(context, args).await,
         ClientCommand::Export(args) => directory::export::run(context, args).await,
         ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,

@@ -64,6 +64,7 @@ impl Refusal {
             Some(Code::VersionNotFound) => "`ampora configs versions NAME` shows all versions",
             Some(Code::PartsConflict) => "a part overrides with `ampora groups put GROUP --part NAME+override`",
             Some(Code::VariablesMissing) => "set them with `ampora groups put GROUP --var NAME=VALUE`",
+            Some(Code::NotificationNotFound) => "`ampora notifications list` shows all notifications",
             Some(Code::SecretMissing) => "`ampora secrets put NAME` stores a secret",
             Some(Code::SecretNotFound) => "`ampora secrets list` shows all secrets",
             Some(Code::SecretHost) => "`ampora secrets show NAME` shows the hosts of a secret",

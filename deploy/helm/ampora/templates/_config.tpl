@@ -27,9 +27,6 @@ cluster:
 {{- if .Values.postgres.existingSecret }}
 postgres: {url_file: /run/ampora/postgres/url}
 {{- end }}
-{{- if .Values.webhook.existingSecret }}
-rollout: {webhook_url_file: /run/ampora/webhook/url}
-{{- end }}
 {{- end -}}
 
 {{/* The keys that `config` can override. */}}

@@ -60,8 +60,7 @@
   "connection_strings.ampora" "postgres.existingSecret"
   "connection_strings.ampora_read" "postgres.read_url_file with extraVolumes"
   "postgres.url" "postgres.existingSecret"
-  "postgres.read_url" "read_url_file with extraVolumes"
-  "rollout.webhook_url" "webhook.existingSecret" -}}
+  "postgres.read_url" "read_url_file with extraVolumes" -}}
 {{- range $path := include "ampora.keyPaths" (dict "path" "config" "tree" .config) | splitList " " -}}
   {{- range $key, $instead := $secrets -}}
     {{- /* A node also accepts keys in another case, without underscores, and with colons. */ -}}

@@ -4,8 +4,7 @@
   "cluster" (.Values.cluster.existingSecret | default (printf "%s-cluster" $name))
   "agents-tls" .Values.agents.tlsSecret
   "admin-tls" .Values.admin.tlsSecret
-  "postgres" .Values.postgres.existingSecret
-  "webhook" .Values.webhook.existingSecret }}
+  "postgres" .Values.postgres.existingSecret }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -5,10 +5,9 @@
 //! harmless, so the lease only avoids duplicate work.
 
 mod data_readings;
-pub mod quarantine_log;
+mod quarantine_log;
 mod temporary_parts;
 mod transitions;
-pub mod webhook;
 
 use std::time::Duration;
 

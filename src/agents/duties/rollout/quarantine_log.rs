@@ -19,14 +19,14 @@ const RECENT_MS: u64 = 60_000;
 
 /// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.
 #[derive(Debug, Default)]
-pub struct QuarantineTracker {
+pub(super) struct QuarantineTracker {
     /// The release and the start time of each known quarantine; `None` before the first check.
     seen: Option<BTreeSet<(ReleaseId, WallTime)>>,
 }
 
 impl QuarantineTracker {
     /// Returns the quarantines that are new since the previous call, with their groups.
-    pub fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
+    fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
         let previously_seen = self.seen.take();
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
         for group in fleet.groups(None) {
@@ -48,7 +48,7 @@ impl QuarantineTracker {
     }
 
     /// Logs a warning for each new quarantine.
-    pub fn log_new(&mut self, fleet: &Fleet, wall_time: WallTime) {
+    pub(super) fn log_new(&mut self, fleet: &Fleet, wall_time: WallTime) {
         for (group, quarantine) in self.take_new(fleet, wall_time) {
             tracing::warn!(
                 group = &*group,

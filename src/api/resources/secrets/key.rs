@@ -75,8 +75,19 @@ async fn rotate(State(api): State<Api>, write: WriteRequest) -> Result<Json<Secr
     Ok(show(State(api)).await)
 }
 
+/// Prepares a request whose body holds a value to encrypt. Returns a current view in which the cluster has a secrets key.
+pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> Result<View, Problem> {
+    let view = create_if_absent(api, write).await?;
+    // The digest of the request enters the log and backups, where it would confirm a guess of the value.
+    if let Some(idempotency) = &mut write.origin.idempotency {
+        let keyed = api.backend.vault().contents(&view.fleet).digest(view.fleet.keyring(), &idempotency.digest);
+        idempotency.digest = keyed.map_err(ChangeError::from)?;
+    }
+    Ok(view)
+}
+
 /// Returns a current view in which the cluster has a secrets key.
-pub(super) async fn create_if_absent(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
+async fn create_if_absent(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if view.fleet.keyring().key.is_some() {

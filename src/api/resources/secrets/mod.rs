@@ -1,6 +1,6 @@
 //! `/secrets`: stores values that no response contains.
 
-mod key;
+pub(super) mod key;
 #[cfg(test)]
 mod tests;
 
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::names::validate_name;
 use ampora_changes::secrets::SecretRequest;
-use ampora_changes::{ChangeContext, ChangeError, ChangeRequest, Planned};
+use ampora_changes::{ChangeContext, ChangeRequest, Planned};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::Edit;
@@ -119,12 +119,7 @@ async fn put(
     let team = body.team.clone();
     let request = Put(SecretRequest::new(Arc::clone(&name), body, query)?, api.backend.vault());
     if !is_dry_run {
-        let view = key::create_if_absent(&api, &write).await?;
-        // The digest of the request enters the log and backups, where it would confirm a guess of the value.
-        if let Some(idempotency) = &mut write.origin.idempotency {
-            let keyed = request.1.contents(&view.fleet).digest(view.fleet.keyring(), &idempotency.digest);
-            idempotency.digest = keyed.map_err(ChangeError::from)?;
-        }
+        key::prepare_to_encrypt(&api, &mut write).await?;
     }
     Ok(match run_change(&api, &write, &request, is_dry_run).await? {
         Ran::Tried(planned, _) => {

@@ -15,11 +15,14 @@ use ampora_time::WallTime;
 use ampora_view::redact;
 
 use crate::http::backend::{Now, RaftStatus};
+use crate::resources::notifications;
 
 /// The maximum number of problems in a summary.
 const CONCERNS_MAX: usize = 50;
 /// The maximum number of quarantines and paused rollouts in a summary.
 const GROUP_CONCERNS_MAX: usize = 25;
+/// The maximum number of failing notifications in a summary.
+const NOTIFICATION_CONCERNS_MAX: usize = 5;
 
 /// Lists the current problems, errors before warnings. If there are too many, agent problems are dropped first.
 pub(super) fn concerns(
@@ -50,6 +53,11 @@ pub(super) fn concerns(
         let since = now.wall_time - overdue.as_secs() * 1000;
         warning(ConcernCode::BackupOverdue, "The scheduled backup is overdue".to_owned(), since)
     });
+    let notifications = notifications::health::failing(fleet, now.wall_time).take(NOTIFICATION_CONCERNS_MAX);
+    let notifications = notifications.map(|(notification, since)| {
+        let text = format!("The notification {} cannot deliver messages", notification.name);
+        warning(ConcernCode::NotificationFailing, text, since)
+    });
     let quarantines = fleet.groups(None).filter_map(|group| of_quarantine(fleet, group));
     let pauses = fleet.open_rollouts().filter_map(|rollout| of_paused_rollout(rollout));
     let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
@@ -58,6 +66,7 @@ pub(super) fn concerns(
         .chain(node_concerns)
         .chain(backup)
         .chain(others)
+        .chain(notifications)
         .chain(group_concerns)
         .chain(index.problems().map(of_agents));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();

@@ -13,17 +13,16 @@ use super::attention::warning;
 /// The maximum number of secrets or groups that a problem names.
 const NAMED_MAX: usize = 10;
 
-/// Lists the problems. There are none without secrets.
+/// Lists the problems. There are none without secrets and notifications.
 pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
     let keyring = fleet.keyring();
     let error = |code, text| Concern { severity: ConcernSeverity::Error, ..warning(code, text, keyring.since) };
-    if fleet.secrets(None).next().is_none() {
+    if fleet.secrets(None).next().is_none() && fleet.notifications(None).next().is_none() {
         return Vec::new();
     } else if vault.missing_key(fleet).is_some() {
-        let text = format!(
-            "This node lacks the secrets key, and cannot read {}",
-            names(fleet.secrets(None).map(|it| &*it.name))
-        );
+        let urls = fleet.notifications(None).next().map(|_| "the URLs of notifications");
+        let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|it| &*it.name)));
+        let text = format!("This node lacks the secrets key, and cannot read {unreadable}");
         return vec![error(ConcernCode::SecretsKeyMissing, text)];
     }
     let lost = names(fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).map(|secret| &*secret.name));

@@ -55,8 +55,6 @@ section! {
         /// Time that slow start waits for an agent to confirm. After it, the agent leaves the batch without enlarging
         /// the next one.
         confirm_timeout as confirm_timeout_seconds: Duration = Duration::from_secs(60) => seconds(1..=86_400);
-        /// Receives a POST request with JSON when a version is quarantined. Set it on every node.
-        webhook_url: Option<Secret<String>> => secret("URL", check_webhook_url);
     }
 }
 
@@ -157,11 +155,4 @@ fn check_cluster_secret(secret: &str) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-fn check_webhook_url(url: &str) -> Result<(), String> {
-    match url::Url::parse(url) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(()),
-        Ok(_) | Err(_) => Err("expected a URL that starts with https:// or http://".to_owned()),
-    }
 }

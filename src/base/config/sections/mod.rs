@@ -5,6 +5,7 @@ mod fleet;
 mod history;
 mod listeners;
 mod node;
+mod notifications;
 mod oidc;
 mod opamp;
 mod secrets;
@@ -17,6 +18,7 @@ pub use self::{
     history::{AuditSection, HistorySection, LiveSection, PostgresSection, PostgresTls},
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
     node::{LogFormat, LogSection, NodeSection},
+    notifications::NotificationsSection,
     oidc::{OidcSection, check_issuer, is_protected},
     opamp::{Auth, OpampSection},
     secrets::SecretsSection,
@@ -58,6 +60,8 @@ section! {
         backup: BackupSection => BackupSection::keys();
         /// Keys under `secrets`.
         secrets: SecretsSection => SecretsSection::keys();
+        /// Keys under `notifications`.
+        notifications: NotificationsSection => NotificationsSection::keys();
         /// Keys under `log`.
         log: LogSection => LogSection::keys();
     }

@@ -132,10 +132,11 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
     }
 }
 
-fn read_value(path: &Path) -> Result<String, CliError> {
+/// Reads a value that must not appear on a terminal or in a command line.
+pub(super) fn read_value(path: &Path) -> Result<String, CliError> {
     let (file, mut text) = (input::open(path)?, String::new());
     if file.is_terminal() {
-        return Err(CliError::Usage("a terminal would show the value: pipe it in, or name a file with --file"));
+        return Err(CliError::Usage("a terminal would show the value: pipe it in, or name a file"));
     }
     file.take(INPUT_BYTES_MAX).read_to_string(&mut text).map_err(input::read_error(path))?;
     Ok(without_line_end(&text).to_owned())
