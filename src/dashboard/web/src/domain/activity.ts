@@ -74,6 +74,8 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'region.add': ({ target }) => `added region ${target}`,
   'region.remove': ({ target }) => `removed region ${target}`,
   'region.send_version': ({ target }) => `sent a configuration to ${target}`,
+  'notification.put': ({ target }) => `saved notification ${target}`,
+  'notification.delete': ({ target }) => `deleted notification ${target}`,
   'agent.label': ({ target }) => `changed the labels of ${target}`,
   'agent.forget': ({ target }) => `removed agent ${target}`,
   'node.join': ({ target, after }) => `let node ${nameIn(after) ?? target} join`,

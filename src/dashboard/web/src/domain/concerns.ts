@@ -3,15 +3,16 @@ import type { Tone } from './tones'
 
 interface ConcernLink {
   label: string
-  to: '/groups/$name' | '/agents' | '/cluster' | '/flow' | '/secrets'
+  to: '/groups/$name' | '/agents' | '/cluster' | '/flow' | '/secrets' | '/settings'
   search?: { filter: string }
   params?: { name: string }
 }
 
-/** Links to the page where a problem can be fixed: its agents, its group, the flow, the secrets, or the cluster. */
+/** Links to the page where a problem can be fixed: its agents, its group, the flow, the secrets, the settings, or the cluster. */
 export function linkTo({ code, filter, groups: [name], agents }: Concern): ConcernLink {
   if (code === 'data_loss') return { label: 'Show flow', to: '/flow' }
   if (code.startsWith('secrets_')) return { label: 'Show secrets', to: '/secrets' }
+  if (code === 'notification_failing') return { label: 'Show notifications', to: '/settings' }
   // Held agents are released on the page of their group.
   if (name && (!filter || code === 'held')) return { label: 'Review', to: '/groups/$name', params: { name } }
   if (filter) return { label: 'Show agents', to: '/agents', search: { filter } }
