@@ -6,6 +6,9 @@ use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{GroupLoss, MessageFormat, Notice, NoticeKind, Subject};
 use ampora_time::WallTime;
 use ampora_view::redact;
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 /// A notice in words, or the message of a test.
@@ -26,10 +29,10 @@ pub struct Message {
 }
 
 impl Message {
-    /// Creates the message that an administrator sends to try a notification.
-    pub fn test(notification: &str, actor: &str, random: [u8; 16], at: WallTime) -> Self {
+    /// Creates the message that an administrator sends to try a notification. Its id depends only on `request_key`.
+    pub fn test(notification: &str, actor: &str, request_key: &str, at: WallTime) -> Self {
         Self {
-            id: format!("msg_{:032x}", u128::from_be_bytes(random)),
+            id: format!("msg_{}", URL_SAFE_NO_PAD.encode(digest(&SHA256, request_key.as_bytes()))),
             kind: "test",
             at,
             text: format!("This is a test of the notification {notification}."),

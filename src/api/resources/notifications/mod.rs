@@ -26,7 +26,7 @@ use serde_json::json;
 
 use super::secrets::key::prepare_to_encrypt;
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
@@ -66,10 +66,12 @@ fn routes() -> Vec<Route> {
             .description("Messages that are waiting are not delivered.")
             .returns(204, "The resource was deleted")
             .errors(&[Code::NotificationNotFound]),
-        Route::new(TEST_NOTIFICATION, ADMIN, test)
-            .description("The answering node sends one message at once, and does not retry it.")
+        Route::write(TEST_NOTIFICATION, ADMIN, test)
+            .description(
+                "The answering node sends one message at once, and does not retry it. A request with the same \
+                 idempotency key sends it again, with the same id.",
+            )
             .returns(200, "Whether the receiver accepted the message")
-            .with_proposal_errors()
             .errors(&[Code::NotificationNotFound]),
     ]
 }
@@ -135,13 +137,14 @@ async fn delete(
 async fn test(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
-    read: ReadRequest,
+    write: WriteRequest,
 ) -> Result<Json<NotificationTest>, Problem> {
     // Another node may have stored the URL a moment ago.
     api.backend.read_barrier().await?;
     let (fleet, now) = (api.backend.view().fleet, api.backend.now().wall_time);
     let notification = find(&fleet, &name)?;
-    let message = Message::test(&name, &read.caller.actor, api.backend.random(), now);
+    let key = write.origin.idempotency.as_ref().map_or(&write.origin.request_id, |idempotency| &idempotency.key);
+    let message = Message::test(&name, &write.caller.actor, key, now);
     let sent = api.settings.sender.send((&fleet, api.backend.vault()), notification, &message, now).await;
     Ok(Json(NotificationTest { delivered: sent.is_ok(), error: sent.err().map(|error| error.to_string()) }))
 }
