@@ -8,9 +8,8 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
-    notifications::NotificationsCommand,
-    people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
-    secrets::SecretsCommand, teams::TeamsCommand,
+    notifications::NotificationsCommand, people::PeopleCommand, regions::RegionsCommand,
+    role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, teams::TeamsCommand,
     times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope,
-    StagedPlan, Target, Team, TemporaryPart, Token, Version,
+    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection,
+    StageScope, StagedPlan, Target, Team, TemporaryPart, Token, Version,
 };
 
 impl From<&Group> for Json {
