@@ -96,7 +96,7 @@ pub fn handle(
         }
     };
     let sent_uid = incoming.uid;
-    let is_withheld = scrub::clean(server, sent_uid, &mut incoming.message);
+    let is_withheld = scrub::clean(server, sent_uid, source.token.as_deref(), &mut incoming.message);
     frames::count_received(message_kind(&incoming.message));
     let Some(mut arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);

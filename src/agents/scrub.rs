@@ -2,6 +2,9 @@
 //!
 //! A node cannot find a value that it cannot read, or that its state of the fleet lacks. It withholds the free text of the
 //! agents that may have such a value, and asks them to repeat it once that has changed.
+//!
+//! The reports of a team's agent lose only the values that it may have been given. Otherwise the team could report guesses
+//! of the values of others, and see which are replaced.
 
 #[cfg(test)]
 mod tests;
@@ -11,6 +14,7 @@ use std::sync::Arc;
 
 use ampora_flow::Sample;
 use ampora_proto::wire::{self, any_value::Value};
+use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, ValueId};
 use ampora_raft::records::{ConfigReport, Group, ReleaseRef};
@@ -32,6 +36,10 @@ const WITHHELD: &str = "withheld, because it may hold a secret that the node can
 pub(crate) struct Scrub {
     contents: Arc<Contents>,
     withholds: bool,
+    view: Arc<View>,
+    uid: InstanceUid,
+    /// The team of the agent, or of the token of a new one.
+    team: Option<Arc<str>>,
 }
 
 /// The relation of this node to an agent.
@@ -49,13 +57,18 @@ impl Contact {
     }
 }
 
-/// Cleans a message. Returns `true` if its free text was withheld.
-pub(crate) fn clean(server: &AgentServer, uid: InstanceUid, message: &mut wire::AgentToServer) -> bool {
+/// Cleans a message. Returns `true` if its free text was withheld. `token` is the id of the enrollment token.
+pub(crate) fn clean(
+    server: &AgentServer,
+    uid: InstanceUid,
+    token: Option<&str>,
+    message: &mut wire::AgentToServer,
+) -> bool {
     if !has_text(message) {
         return false;
     }
     let report = message.remote_config_status.as_ref().map(config_report);
-    Scrub::after(server, uid, report.as_ref()).is_some_and(|scrub| {
+    Scrub::after(server, uid, token, report.as_ref()).is_some_and(|scrub| {
         scrub.message(message);
         scrub.withholds
     })
@@ -73,15 +86,26 @@ pub(crate) fn request_withheld(server: &AgentServer, uid: InstanceUid, state: &m
 impl Scrub {
     /// Returns `None` if there is nothing to remove or to withhold. Locks the agent's state.
     pub(crate) fn of(server: &AgentServer, uid: InstanceUid) -> Option<Self> {
-        Self::after(server, uid, None)
+        Self::after(server, uid, None, None)
     }
 
-    /// Like [`Self::of`], for text that comes with the status of a configuration.
-    fn after(server: &AgentServer, uid: InstanceUid, report: Option<&ConfigReport>) -> Option<Self> {
-        let fleet = &server.consensus.view().fleet;
+    /// Like [`Self::of`], for text that comes with a token and with the status of a configuration.
+    fn after(
+        server: &AgentServer,
+        uid: InstanceUid,
+        token: Option<&str>,
+        report: Option<&ConfigReport>,
+    ) -> Option<Self> {
+        let view = server.consensus.view();
+        let fleet = &view.fleet;
         let contact = || server.registry.get(uid).map(|agent| Contact::of(&agent.lock())).unwrap_or_default();
         let withholds = must_withhold(server, fleet, uid, report, contact);
-        (withholds || has_secrets(fleet)).then(|| Self { contents: server.vault.contents(fleet), withholds })
+        if !withholds && !has_secrets(fleet) {
+            return None;
+        }
+        let of_token = || fleet.enrollment_token(token?)?.team();
+        let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(of_token).cloned();
+        Some(Self { contents: server.vault.contents(fleet), withholds, view, uid, team })
     }
 
     /// Cleans free text, such as an error or a line of a log.
@@ -198,7 +222,15 @@ impl Scrub {
     }
 
     fn without_values(&self, text: &[u8], value_bytes_min: usize) -> Option<Vec<u8>> {
-        self.contents.scrubber().scrub(text, value_bytes_min)
+        let fleet = &self.view.fleet;
+        let is_sought = |id| match (fleet.secret_value(id), &self.team) {
+            (Some(value), Some(team)) => fleet.may_have_reached(value, team, fleet.agent(self.uid).map(Arc::as_ref)),
+            // The agent may be one of a team under another uid. But no team may rewrite its labels.
+            (Some(value), None) => value.team.is_none() || value_bytes_min < LABEL_VALUE_BYTES_MIN,
+            // The value is newer than the view.
+            (None, _) => true,
+        };
+        self.contents.scrubber().scrub(text, value_bytes_min, is_sought)
     }
 }
 

@@ -171,7 +171,7 @@ impl Contents {
         Self {
             revision: fleet.keyring().revision,
             is_complete: readable.len() == fleet.secret_values().count(),
-            scrubber: Scrubber::new(readable.iter().map(|(stored, text)| (&*stored.secret, &**text))),
+            scrubber: Scrubber::new(readable.iter().map(|(stored, text)| (stored.id, &*stored.secret, &**text))),
             values: readable.into_iter().map(|(stored, text)| (stored.id, text)).collect(),
             data_keys,
         }

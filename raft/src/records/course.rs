@@ -20,6 +20,8 @@ pub struct Course {
     pub is_unverified: bool,
     /// Whether the agent may still have files that it got after the backup, with secrets that the fleet does not know.
     pub has_unknown_files: bool,
+    /// Whether the agent may still have files that it got before it changed its team, with the secrets of others.
+    pub has_foreign_files: bool,
     /// The release that the agent was given last; `None` if it runs none, or an unknown one.
     pub release: Option<ReleaseId>,
     /// The latest attempt to move the agent to another release. A return to the way back is not an attempt.

@@ -3,7 +3,7 @@
 use ampora_flow::{Kind, Reading, Signal};
 use ampora_raft::fleet::Restore;
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{Edit, PutSecret};
+use ampora_raft::proposal::{Edit, PutSecret, PutTeam};
 use ampora_raft::records::ConfigStatus;
 use ampora_time::WallTime;
 
@@ -66,6 +66,32 @@ fn a_destination_that_may_have_a_value_is_dropped() {
     assert_eq!(kept(&Scrub { withholds: true, ..scrub }), [false, false]);
 }
 
+#[test]
+fn a_team_can_neither_confirm_a_guess_nor_rewrite_the_labels_of_others() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
+        nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+        let teams = [Some("pay"), Some("web"), None].map(|team| team.map(Arc::<str>::from));
+        let value_of = |team: &Option<Arc<str>>| format!("the long value of {}", team.as_deref().unwrap_or("all"));
+        for team in &teams {
+            if let Some(name) = team.clone() {
+                nodes.propose(PutTeam { name, description: None }.into()).await.check().unwrap();
+            }
+            let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", &value_of(team)).unwrap();
+            let put = PutSecret { name: "key".into(), team: team.clone(), value: Some(value), ..PutSecret::default() };
+            nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
+        }
+        let removed = |team: &Option<Arc<str>>, value_bytes_min| {
+            let scrub = Scrub { team: team.clone(), ..Scrub::of(server, InstanceUid::from_u128(1)).unwrap() };
+            teams.each_ref().map(|owner| scrub.without_values(value_of(owner).as_bytes(), value_bytes_min).is_some())
+        };
+        assert_eq!(removed(&teams[0], 0), [true, false, false]);
+        assert_eq!(removed(&None, 0), [true, true, true]);
+        assert_eq!(removed(&None, LABEL_VALUE_BYTES_MIN), [false, false, true]);
+    });
+}
+
 /// Returns a message that confirms the files with this hash, and has an error.
 fn confirmation(hash: u8) -> wire::AgentToServer {
     let status = wire::RemoteConfigStatus {
@@ -108,7 +134,7 @@ fn a_node_that_is_cut_off_withholds_reports_of_unknown_files_and_asks_for_them_l
         agent.connect().await;
         let (server, uid) = (nodes.node(2), agent.uid);
         let error_after_cleaning = |mut message| {
-            clean(server, uid, &mut message);
+            clean(server, uid, None, &mut message);
             message.health.unwrap().last_error
         };
         let without_status = || wire::AgentToServer { remote_config_status: None, ..confirmation(0) };

@@ -7,11 +7,12 @@ mod skeleton;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use aho_corasick::AhoCorasick;
+use ampora_raft::ids::ValueId;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -41,6 +42,7 @@ struct Patterns {
 /// One form of a value.
 struct Pattern {
     bytes: Vec<u8>,
+    value: ValueId,
     /// The length of the value itself; 0 for an item, which may well equal a label.
     value_bytes: usize,
     /// The text that replaces it.
@@ -48,12 +50,13 @@ struct Pattern {
 }
 
 impl Scrubber {
-    /// Prepares the search for values, each given after the name of its secret.
-    pub(crate) fn new<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+    /// Prepares the search for values, each given after its id and the name of its secret.
+    pub(crate) fn new<'a>(values: impl Iterator<Item = (ValueId, &'a str, &'a str)>) -> Self {
         let (mut exact, mut skeletons) = (Vec::new(), Vec::new());
-        for (name, value) in values {
+        for (id, name, value) in values {
             let reference: Arc<str> = format!("${{ampora:secret.{name}}}").into();
-            let pattern = |bytes| Pattern { bytes, value_bytes: value.len(), reference: Arc::clone(&reference) };
+            let pattern =
+                |bytes| Pattern { bytes, value: id, value_bytes: value.len(), reference: Arc::clone(&reference) };
             let written = BTreeSet::from([value.to_owned(), value.replace('$', "$$")]);
             exact.extend(written.into_iter().filter(|it| !it.is_empty()).map(|it| pattern(it.into_bytes())));
             let reduced: BTreeSet<_> = encodings(value).iter().map(|it| skeleton::of(it.as_bytes())).collect();
@@ -64,20 +67,23 @@ impl Scrubber {
         Self { exact: Patterns::new(exact), skeletons: Patterns::new(skeletons) }
     }
 
-    /// Returns `text` without the values that have at least `value_bytes_min` bytes, or `None` if it has none of them.
-    pub fn scrub(&self, text: &[u8], value_bytes_min: usize) -> Option<Vec<u8>> {
+    /// Returns `text` without the values that have at least `value_bytes_min` bytes and are sought, or `None` if it
+    /// has none of them. `is_sought` is called once for each value that the text has.
+    pub fn scrub(&self, text: &[u8], value_bytes_min: usize, is_sought: impl Fn(ValueId) -> bool) -> Option<Vec<u8>> {
         if self.exact.patterns.is_empty() {
             return None;
         }
         let mut found = self.skeletons.find(&skeleton::of(text), value_bytes_min);
         skeleton::locate(text, found.iter_mut().map(|(range, _)| range));
         found.extend(self.exact.find(text, value_bytes_min));
+        let mut verdicts = BTreeMap::new();
+        found.retain(|(_, pattern)| *verdicts.entry(pattern.value).or_insert_with(|| is_sought(pattern.value)));
         if found.is_empty() {
             return None;
         }
         found.sort_by_key(|(range, _)| (range.start, usize::MAX - range.end));
         let (mut scrubbed, mut copied_to) = (Vec::with_capacity(text.len()), 0);
-        for (range, reference) in found {
+        for (range, Pattern { reference, .. }) in found {
             if range.start >= copied_to {
                 scrubbed.extend([&text[copied_to..range.start], reference.as_bytes()].concat());
             }
@@ -122,13 +128,13 @@ impl Patterns {
         Self { anchors: anchors.expect("the fleet's limits keep the automaton small"), patterns }
     }
 
-    /// Returns the places of the patterns in a text, each with its replacement. They may overlap.
-    fn find(&self, text: &[u8], value_bytes_min: usize) -> Vec<(Range<usize>, &str)> {
+    /// Returns the places of the patterns in a text. They may overlap.
+    fn find(&self, text: &[u8], value_bytes_min: usize) -> Vec<(Range<usize>, &Pattern)> {
         let found = self.anchors.find_overlapping_iter(text).filter_map(|anchor| {
             let pattern = &self.patterns[anchor.pattern().as_usize()];
             let start = anchor.start().checked_sub(pattern.anchor().start)?;
             let is_match = pattern.value_bytes >= value_bytes_min && text[start..].starts_with(&pattern.bytes);
-            is_match.then(|| (start..start + pattern.bytes.len(), &*pattern.reference))
+            is_match.then(|| (start..start + pattern.bytes.len(), pattern))
         });
         found.collect()
     }

@@ -7,9 +7,16 @@ use super::*;
 
 const REFERENCE: &str = "${ampora:secret.token}";
 
+/// Numbers the values from 0.
+fn scrubber_of(values: &[(&str, &str)]) -> Scrubber {
+    Scrubber::new((0..).zip(values).map(|(id, (name, value))| (ValueId([id; 16]), *name, *value)))
+}
+
 fn scrubbed(value: &str, text: &str) -> String {
-    let scrubber = Scrubber::new([("token", value), ("other", "an unrelated value")].into_iter());
-    scrubber.scrub(text.as_bytes(), 0).map_or_else(|| text.to_owned(), |bytes| String::from_utf8(bytes).unwrap())
+    let scrubber = scrubber_of(&[("token", value), ("other", "an unrelated value")]);
+    scrubber
+        .scrub(text.as_bytes(), 0, |_| true)
+        .map_or_else(|| text.to_owned(), |bytes| String::from_utf8(bytes).unwrap())
 }
 
 fn json(text: &str) -> String {
@@ -46,15 +53,17 @@ fn a_value_that_the_collector_has_split_into_a_list_is_found() {
     ] {
         assert_eq!(scrubbed(value, text), expected.replace('%', REFERENCE));
     }
-    let as_label = Scrubber::new([("token", value)].into_iter()).scrub(b"pass=a-long-password", 16);
+    let as_label = scrubber_of(&[("token", value)]).scrub(b"pass=a-long-password", 16, |_| true);
     assert_eq!(as_label, None);
 }
 
 #[test]
 fn overlapping_values_leave_nothing_of_either() {
-    let scrubber = Scrubber::new([("a", "12345678"), ("b", "345678abcd")].into_iter());
-    assert_eq!(scrubber.scrub(b"<12345678abcd>", 0).unwrap(), b"<${ampora:secret.a}>");
-    assert_eq!(scrubber.scrub(b"<12345678>", 9), None);
+    let scrubber = scrubber_of(&[("a", "12345678"), ("b", "345678abcd")]);
+    assert_eq!(scrubber.scrub(b"<12345678abcd>", 0, |_| true).unwrap(), b"<${ampora:secret.a}>");
+    let only_second = scrubber.scrub(b"<12345678abcd>", 0, |id| id == ValueId([1; 16]));
+    assert_eq!(only_second.unwrap(), b"<12${ampora:secret.b}>");
+    assert_eq!(scrubber.scrub(b"<12345678>", 9, |_| true), None);
 }
 
 proptest! {
@@ -81,6 +90,6 @@ proptest! {
 
     #[test]
     fn any_bytes_can_be_scrubbed(text in proptest::collection::vec(proptest::sample::select(&b"\\%uUx0aF\xff"[..]), 0..40)) {
-        Scrubber::new([("token", "aaFF00aa")].into_iter()).scrub(&text, 0);
+        scrubber_of(&[("token", "aaFF00aa")]).scrub(&text, 0, |_| true);
     }
 }

@@ -86,6 +86,7 @@ impl Fleet {
         if agent.course.overlay.is_some() && (update.config.is_some() || update.sent_hash.is_some()) {
             self.follow_overlay(agent);
         }
+        self.follow_foreign_files(agent);
         if let Some(trial) = self.judge(now, update, agent, was_unhealthy) {
             Arc::make_mut(&mut agent.course).trial = Some(trial);
         }

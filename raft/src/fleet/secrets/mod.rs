@@ -74,6 +74,17 @@ impl Fleet {
         given.flat_map(|release| release.reference.secret_values())
     }
 
+    /// Returns `true` if an agent of a team may have been given a value. `agent` is its record, unless it is new.
+    pub fn may_have_reached(&self, value: &SecretValue, team: &Arc<str>, agent: Option<&AgentRecord>) -> bool {
+        let offers = |group: &Arc<Group>| {
+            let mut values = group.assigned.iter().chain(&group.settled).flat_map(ReleaseRef::secret_values);
+            group.admits(Some(team)) && values.any(|id| id == value.id)
+        };
+        value.team.as_ref() == Some(team)
+            || agent.is_some_and(|it| it.course.has_foreign_files || self.values_given_to(it).any(|id| id == value.id))
+            || value.team.is_none() && self.groups.values().any(offers)
+    }
+
     /// Iterates over the groups whose assigned or settled release refers to a team's secret. Visits every group.
     pub fn groups_using<'a>(
         &'a self,

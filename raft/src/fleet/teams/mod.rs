@@ -58,6 +58,16 @@ impl Fleet {
         }
     }
 
+    /// Notes that an agent which has changed its team runs a release that it got since.
+    pub(super) fn follow_foreign_files(&self, agent: &mut AgentRecord) {
+        if agent.course.has_foreign_files
+            && let Some(given) = agent.course.release.and_then(|id| self.releases.get(&id))
+            && agent.stays_on(&given.reference)
+        {
+            Arc::make_mut(&mut agent.course).has_foreign_files = false;
+        }
+    }
+
     /// Cancels the deliveries that wait for an agent, but come from a team that it has left.
     pub(super) fn cancel_foreign_deliveries(
         &mut self,
@@ -92,8 +102,13 @@ pub(super) fn check_same_team(
 /// Lets an agent whose team differs from that in `before` start afresh, so that no way back leads out of its team.
 pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
     if before.team() != agent.team() {
-        let Course { is_unverified, ref telemetry, .. } = *before.course;
-        let telemetry = telemetry.clone();
-        agent.course = Arc::new(Course { is_unverified, telemetry, team_since: cx.wall_time, ..Course::default() });
+        agent.course = Arc::new(Course {
+            is_unverified: before.course.is_unverified,
+            has_unknown_files: before.course.has_unknown_files,
+            has_foreign_files: before.config.sent_hash.is_some() || before.config.reported().is_some(),
+            telemetry: before.course.telemetry.clone(),
+            team_since: cx.wall_time,
+            ..Course::default()
+        });
     }
 }

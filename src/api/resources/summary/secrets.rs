@@ -39,7 +39,7 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
 fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     let revoked = |release: Option<&ReleaseRef>| -> Vec<_> {
         let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
-        values.filter(|value| value.is_revoked).map(|value| &*value.secret).collect()
+        values.filter(|value| value.is_revoked).map(|value| (&*value.secret, value.team.as_ref())).collect()
     };
     let (mut groups, mut secrets, mut is_stuck) = (Vec::new(), BTreeSet::new(), false);
     for group in fleet.groups(None) {
@@ -48,13 +48,14 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
         groups.extend((!settled.is_empty() || !target.is_empty()).then_some(&group.name));
         secrets.extend(settled.into_iter().chain(target));
     }
-    let since = secrets.iter().filter_map(|name| fleet.secret(name)).map(|secret| secret.changed_at).min()?;
+    let stored = secrets.iter().filter_map(|(name, team)| fleet.secret(*team, name));
+    let since = stored.map(|secret| secret.changed_at).min()?;
     let (severity, remedy) = if is_stuck {
         (ConcernSeverity::Error, "you store a value that works")
     } else {
         (ConcernSeverity::Warning, "a rollout reaches them")
     };
-    let secrets = names(secrets.into_iter());
+    let secrets = names(secrets.into_iter().map(|(name, _)| name));
     let text = format!("Agents keep a revoked value of {secrets}, and new agents get nothing, until {remedy}");
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
     Some(Concern { severity, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })

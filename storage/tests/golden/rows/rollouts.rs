@@ -145,6 +145,7 @@ pub(super) fn course() -> Arc<Course> {
         is_native: true,
         is_unverified: false,
         has_unknown_files: false,
+        has_foreign_files: true,
         release,
         trial: Some(trial),
         telemetry: Some(crate::rows::telemetry_offer()),
