@@ -121,6 +121,6 @@ async fn create_watcher(server: &Server, number: usize, has_team: bool) -> anyho
         server.call(PUT_TEAM.at([&name]).body(&PutTeam::default())).await?;
     }
     server.call(requests::put_group(&name, &PutGroup { team: team.clone(), ..requests::selecting(&selector) })).await?;
-    let token = NewToken { name, role: Role::Admin, ttl_seconds: None, team };
+    let token = NewToken { owner: None, name, role: Role::Admin, ttl_seconds: None, team };
     server.call(CREATE_TOKEN.call().body(&token)).await?.token.context("the token has no secret")
 }

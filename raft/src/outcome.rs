@@ -445,7 +445,7 @@ pub enum Rejection {
     /// The team cannot be deleted. Holds its name, and the first kind of object that it has, as a plural noun.
     #[error("team {0} still has {1}")]
     TeamInUse(Arc<str>, Arc<str>),
-    /// The name of a group or of a configuration is in use outside the team.
+    /// The name of a group, a configuration or a notification is in use outside the team.
     #[error("the name {0} is in use outside the team")]
     NameTaken(Arc<str>),
     /// The proposer has a team, and the proposal concerns more than that team.
@@ -469,6 +469,9 @@ pub enum Rejection {
     /// The notification does not exist.
     #[error("there is no notification {0}")]
     UnknownNotification(Arc<str>),
+    /// A new team would inherit the records of a deleted one.
+    #[error("the cluster still keeps rollouts or dispatches of a deleted team {0}: choose another name")]
+    TeamRemains(Arc<str>),
 }
 
 /// Why a change to the link to another cluster was rejected.

@@ -65,6 +65,12 @@ impl Series {
         self.trim();
     }
 
+    /// Returns a copy without the slots that begin before `start`.
+    #[must_use]
+    pub fn since(&self, start: WallTime) -> Self {
+        Self { tiers: self.tiers.clone().map(|mut slots| slots.split_off(&start.as_ms().div_ceil(MINUTE_MS))) }
+    }
+
     /// Returns the start of the latest recorded minute.
     pub fn latest(&self) -> Option<WallTime> {
         self.tiers[0].last_key_value().map(|(minute, _)| start_of(*minute))

@@ -87,7 +87,7 @@ impl From<&Notice> for Message {
                 (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
             }
         };
-        data["group"] = json!(group);
+        (data["group"], data["team"]) = (json!(group), json!(notice.team));
         let (id, text) = (format!("msg_{:032x}_{}", notice.lineage, notice.seq), format!("{subject} {predicate}."));
         Self { id, kind: notice.kind.as_str(), at: notice.at, text, reason, page, data }
     }
@@ -150,7 +150,7 @@ mod tests {
 
     fn body(format: MessageFormat, kind: NoticeKind, subject: Subject) -> Value {
         let (at, at_fleet, group) = (WallTime::from_ms(1_700_000_000_000), FleetTime::ZERO, Some("prod".into()));
-        let notice = Notice { seq: 7, lineage: 0xa1, at, at_fleet, kind, group, subject };
+        let notice = Notice { seq: 7, lineage: 0xa1, at, at_fleet, kind, team: Some("pay".into()), group, subject };
         Message::from(&notice).body(format, "https://ampora.example", Some("eu"))
     }
 
@@ -170,15 +170,19 @@ mod tests {
             "text": "The rollout of edge@2 to prod is being rolled back.",
             "reason": "refused: password=[REDACTED]",
             "link": "https://ampora.example/rollouts/52",
-            "data": {"group": "prod", "rollout": "52", "configuration": "edge", "version": 2},
+            "data": {"group": "prod", "team": "pay", "rollout": "52", "configuration": "edge", "version": 2},
         });
         assert_eq!(message, expected);
     }
 
     #[test]
     fn a_loss_names_its_signals_and_destinations() {
-        let loss =
-            GroupLoss { agents: 1, signals: [Signal::Logs].into(), destinations: ["logs.example:443".into()].into() };
+        let loss = GroupLoss {
+            team: None,
+            agents: 1,
+            signals: [Signal::Logs].into(),
+            destinations: ["logs.example:443".into()].into(),
+        };
         let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Loss(loss));
         assert_eq!(message["text"], "Agents of prod lose data.");
         assert_eq!(message["reason"], "at least 1 agent lost logs on the way to logs.example:443");

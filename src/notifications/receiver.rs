@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use ampora_base::entropy;
 use ampora_raft::records::{Keyring, Notification, Sealed};
 use ampora_secrets::{Contents, MissingKey};
 use aws_lc_rs::hmac;
@@ -53,6 +54,12 @@ impl Credential {
         Ok(Self { field: Field::SigningKey, bytes })
     }
 
+    /// Generates a signing secret of 256 bits, and returns it with its text.
+    pub fn new_signing_secret() -> (Self, String) {
+        let bytes = entropy::bytes::<32>();
+        (Self { field: Field::SigningKey, bytes: bytes.into() }, format!("whsec_{}", STANDARD.encode(bytes)))
+    }
+
     pub(crate) fn url(url: &Url) -> Self {
         Self { field: Field::Url, bytes: url.as_str().into() }
     }
@@ -83,25 +90,22 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, InvalidCredential> {
 /// The credentials of a notification in clear.
 pub(crate) struct Receiver {
     pub(crate) url: Url,
-    pub(crate) signing_key: Option<Vec<u8>>,
+    pub(crate) signing_key: Vec<u8>,
 }
 
 impl Receiver {
     /// Decrypts the credentials. Returns `None` if this node cannot read one of them.
     pub(crate) fn open(contents: &Contents, Notification { name, settings, .. }: &Notification) -> Option<Self> {
         let url = String::from_utf8(contents.open_credential(&Field::Url.owner(name), &settings.url)?).ok()?;
-        let signing_key = match &settings.signing_key {
-            Some(sealed) => Some(contents.open_credential(&Field::SigningKey.owner(name), sealed)?),
-            None => None,
-        };
+        let signing_key = contents.open_credential(&Field::SigningKey.owner(name), &settings.signing_key)?;
         Some(Self { url: url.parse().ok()?, signing_key })
     }
 
-    /// Returns the value of the header `webhook-signature`, if the receiver has a signing key.
-    pub(crate) fn signature(&self, id: &str, unix_seconds: u64, body: &str) -> Option<String> {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, self.signing_key.as_ref()?);
+    /// Returns the value of the header `webhook-signature`.
+    pub(crate) fn signature(&self, id: &str, unix_seconds: u64, body: &str) -> String {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.signing_key);
         let tag = hmac::sign(&key, format!("{id}.{unix_seconds}.{body}").as_bytes());
-        Some(format!("v1,{}", STANDARD.encode(tag)))
+        format!("v1,{}", STANDARD.encode(tag))
     }
 }
 
@@ -113,9 +117,9 @@ mod tests {
     #[test]
     fn a_signature_equals_that_of_the_reference_libraries() {
         let key = Credential::signing_secret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let receiver = Receiver { url: parse_url("https://chat.example").unwrap(), signing_key: Some(key.bytes) };
+        let receiver = Receiver { url: parse_url("https://chat.example").unwrap(), signing_key: key.bytes };
         let signature = receiver.signature("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, r#"{"test": 2432232314}"#);
-        assert_eq!(signature.unwrap(), "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+        assert_eq!(signature, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]

@@ -100,10 +100,8 @@ impl Sender {
         let (url, unix_seconds) = (&receiver.url, now.as_ms() / 1000);
         self.addresses.check(url).map_err(|error| unreachable(&error, url))?;
         let client = self.client.get_or_try_init(|| self.build_client(url)).await?;
-        let mut request = client.post(url.clone()).header("webhook-id", id).header("webhook-timestamp", unix_seconds);
-        if let Some(signature) = receiver.signature(id, unix_seconds, &body) {
-            request = request.header("webhook-signature", signature);
-        }
+        let request = client.post(url.clone()).header("webhook-id", id).header("webhook-timestamp", unix_seconds);
+        let request = request.header("webhook-signature", receiver.signature(id, unix_seconds, &body));
         let response = request.header(CONTENT_TYPE, "application/json").body(body).send().await.map_err(|error| {
             if error.is_timeout() {
                 return SendError::Unreachable(format!("no answer within {} s", TIMEOUT.as_secs()));
@@ -156,7 +154,8 @@ mod tests {
         config.notifications.allowed_networks = networks.iter().map(|network| network.parse().unwrap()).collect();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{host}:{}/hook", listener.local_addr().unwrap().port());
-        let (sender, receiver) = (Sender::new(&config), Receiver { url: url.parse().unwrap(), signing_key: None });
+        let (sender, receiver) =
+            (Sender::new(&config), Receiver { url: url.parse().unwrap(), signing_key: vec![7; 32] });
         let serve = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             while stream.read_u8().await.unwrap() != b'}' {}

@@ -40,7 +40,7 @@ pub struct PutNotification {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// Signs the messages as Standard Webhooks specifies: 24 to 64 bytes in Base64, with or without the prefix `whsec_`.
-    /// Null removes it. No response contains it.
+    /// If it is null, or a new notification has none, the node generates one.
     #[serde(default, deserialize_with = "deserialize_present", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub signing_secret: Option<Option<String>>,
@@ -56,6 +56,9 @@ pub struct PutNotification {
     #[serde(default, deserialize_with = "deserialize_present", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub group: Option<Option<Arc<str>>>,
+    /// The team that owns a new notification, and whose events alone it gets. Defaults to the caller's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<Arc<str>>,
 }
 
 impl fmt::Debug for PutNotification {
@@ -74,15 +77,17 @@ pub struct NotificationList {
     pub known_kinds: Vec<String>,
 }
 
-/// A notification, without its URL and its signing secret.
+/// A notification, without its URL.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Notification {
     pub name: Arc<str>,
     pub format: MessageFormat,
     pub kinds: Vec<Arc<str>>,
     pub group: Option<Arc<str>>,
-    /// Whether it has a signing secret.
-    pub signed: bool,
+    pub team: Option<Arc<str>>,
+    /// The signing secret, only in the response to the request for which the node has generated it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_secret: Option<String>,
     /// Whether the URL or the signing secret was lost with the secrets key, and has to be set again.
     pub lost: bool,
     /// The number of messages that have yet to be delivered.

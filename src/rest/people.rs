@@ -38,4 +38,6 @@ pub struct Person {
     pub sessions: usize,
     /// The time of the last sign-in.
     pub signed_in_at: String,
+    /// The team to which the role is confined.
+    pub team: Option<Arc<str>>,
 }

@@ -32,6 +32,8 @@ pub struct NewRoleBinding {
     /// The URL of the issuer, exactly as in the claim `iss`. The default is `oidc.issuer`.
     pub issuer: Option<Arc<str>>,
     pub role: Role,
+    /// The team to which the role is confined. Without one, it applies to the whole cluster.
+    pub team: Option<Arc<str>>,
 }
 
 /// A page of role bindings, by name.
@@ -51,4 +53,6 @@ pub struct RoleBinding {
     pub issuer: Arc<str>,
     pub name: Arc<str>,
     pub role: Role,
+    /// The team to which the role is confined. Without one, it applies to the whole cluster.
+    pub team: Option<Arc<str>>,
 }

@@ -50,6 +50,8 @@ pub struct Group {
     pub admission: Admission,
     /// The latest rollout, open or not.
     pub rollout: Option<RolloutId>,
+    /// Wall time of the creation. A team does not see the flow of an earlier group with this name.
+    pub created_at: WallTime,
     /// The log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.

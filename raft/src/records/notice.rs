@@ -24,6 +24,8 @@ pub struct Notice {
     pub at_fleet: FleetTime,
     /// The kind.
     pub kind: NoticeKind,
+    /// The team that the event concerns.
+    pub team: Option<Arc<str>>,
     /// The group that the event concerns.
     pub group: Option<Arc<str>>,
     /// The facts.
@@ -126,6 +128,8 @@ pub enum Subject {
 /// The data that the agents of one group lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupLoss {
+    /// The team of the group. The end of the loss goes to it even if the group has been deleted.
+    pub team: Option<Arc<str>>,
     /// The number of agents at the place where most of them lose data.
     pub agents: u32,
     /// The signals.

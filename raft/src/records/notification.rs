@@ -31,8 +31,9 @@ pub struct Notification {
 impl Notification {
     /// Returns `true` if the notice has yet to be delivered to this receiver.
     pub fn waits_for(&self, notice: &Notice) -> bool {
-        let NotificationSettings { kinds, group, .. } = &self.settings;
+        let NotificationSettings { kinds, group, team, .. } = &self.settings;
         notice.seq > self.cursor
+            && (team.is_none() || *team == notice.team)
             && (group.is_none() || *group == notice.group)
             && kinds.iter().any(|pattern| notice.kind.matches(pattern))
     }
@@ -44,19 +45,21 @@ pub struct NotificationSettings {
     /// The URL, encrypted with a data key.
     pub url: Sealed,
     /// The key that signs messages, encrypted with a data key.
-    pub signing_key: Option<Sealed>,
+    pub signing_key: Sealed,
     /// The form of the messages.
     pub format: MessageFormat,
     /// The patterns of the wanted kinds; see [`NoticeKind::matches`](super::NoticeKind::matches).
     pub kinds: Vec<Arc<str>>,
     /// If set, only the notices of this group are wanted.
     pub group: Option<Arc<str>>,
+    /// The team that owns the notification, and whose notices alone are wanted. It never changes.
+    pub team: Option<Arc<str>>,
 }
 
 impl NotificationSettings {
     /// Iterates over the encrypted values.
     pub fn sealed(&self) -> impl Iterator<Item = &Sealed> {
-        std::iter::once(&self.url).chain(&self.signing_key)
+        [&self.url, &self.signing_key].into_iter()
     }
 }
 

@@ -23,4 +23,6 @@ pub struct RoleBinding {
     pub claims: Vec<Claim>,
     /// The role.
     pub role: Role,
+    /// The team to which the role is confined; `None` for the whole cluster.
+    pub team: Option<Arc<str>>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, EnrollmentToken, Group};
+use super::{AgentRecord, EnrollmentToken, Group, Quarantines};
 
 /// The key of the server label that names the team of an agent. A reported label with this key means nothing.
 pub const TEAM_LABEL: &str = "ampora.team";
@@ -24,6 +24,9 @@ pub struct Team {
     pub created_at: WallTime,
     /// The actor that created the team.
     pub created_by: Arc<str>,
+    /// The number of the last audit record before the creation. The team sees only later ones, because a deleted team
+    /// may have had its name.
+    pub audit_after: u64,
 }
 
 /// Returns the team that server labels name.
@@ -42,6 +45,13 @@ impl EnrollmentToken {
     /// Returns the team of the token and of the agents that enroll with it.
     pub fn team(&self) -> Option<&Arc<str>> {
         team_in(&self.labels)
+    }
+}
+
+impl Quarantines {
+    /// Returns the team of the group, which may have been deleted.
+    pub(crate) fn team(&self) -> Option<&Arc<str>> {
+        self.releases.first()?.release.team.as_ref()
     }
 }
 

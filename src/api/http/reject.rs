@@ -68,7 +68,7 @@ impl From<Rejection> for Problem {
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,
             Rejection::TeamInUse(..) => Code::TeamInUse,
-            Rejection::NameTaken(_) => Code::NameTaken,
+            Rejection::NameTaken(_) | Rejection::TeamRemains(_) => Code::NameTaken,
             Rejection::OutsideTeam => Code::Forbidden,
             Rejection::TeamIsFixed(_) => return Problem::at(Code::ValidationFailed, "/team", &rejection),
             Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),

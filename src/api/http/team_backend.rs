@@ -57,8 +57,8 @@ impl Backend for TeamBackend {
     }
 
     fn flow_archive(&self, group: Option<&str>) -> Arc<RwLock<Archive>> {
-        let own = group.filter(|name| self.view().fleet.group(name).is_some());
-        let archive = own.map(|name| self.whole.flow_archive(own).read().of_group(name));
+        let own = group.and_then(|name| self.view().fleet.group(name).cloned());
+        let archive = own.map(|own| self.whole.flow_archive(group).read().of_group(&own.name, own.created_at));
         Arc::new(RwLock::new(archive.unwrap_or_default()))
     }
 
@@ -77,7 +77,9 @@ impl Backend for TeamBackend {
     fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         Box::pin(async move {
             let records = self.whole.read_audit(numbers).await.into_iter().map(|record| record.ok().flatten());
-            records.map(|record| Ok(record.filter(|record| record.team.as_ref() == Some(&self.team)))).collect()
+            let after = self.view().fleet.team(&self.team).map_or(u64::MAX, |team| team.audit_after);
+            let is_own = |record: &Arc<AuditRecord>| record.team.as_ref() == Some(&self.team) && record.seq > after;
+            records.map(|record| Ok(record.filter(is_own))).collect()
         })
     }
 

@@ -62,13 +62,15 @@ async fn delete(
 }
 
 fn describe(fleet: &Fleet, now: DeadlineTime, person: &Person) -> rest::Person {
+    let binding = fleet.binding_of(person);
     rest::Person {
         claims: person.claims.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         id: Arc::clone(&person.id),
         issuer: Arc::clone(&person.issuer),
         name: Arc::clone(person.name.text()),
-        role: fleet.role_of(person).map(role_name),
+        role: binding.map(|binding| role_name(binding.role)),
         sessions: fleet.browser_sessions(&person.id).map_or(0, |stored| stored.active(now).count()),
         signed_in_at: rfc3339(person.signed_in_at),
+        team: binding.and_then(|binding| binding.team.clone()),
     }
 }

@@ -43,9 +43,10 @@ fn writing_routes() -> Vec<Route> {
         Route::write(PUT_TEAM, ADMIN, put)
             .example(json!({"description": "Payments"}))
             .returns(200, "The updated team")
-            .returns(201, "The new team"),
+            .returns(201, "The new team")
+            .errors(&[Code::NameTaken]),
         Route::write(DELETE_TEAM, ADMIN, delete)
-            .description("The team must have no agents, groups, configurations, secrets or tokens.")
+            .description("The team must have no agents, groups, configurations, secrets, tokens, role bindings or notifications.")
             .returns(204, "The resource was deleted")
             .errors(&[Code::TeamInUse]),
     ]

@@ -91,7 +91,7 @@ async fn the_objects_of_another_team_answer_like_missing_ones() {
         let method = &route.endpoint.method;
         for (foreign, absent) in targets(&route, &it.theirs).into_iter().zip(targets(&route, &missing)) {
             let response = call(&it.app, OURS, &route, &foreign).await;
-            // Groups and configurations share their names with all teams.
+            // Groups, configurations and notifications share their names with all teams.
             if response.status == 409 && response.json()["code"] == "name_taken" {
                 assert!(method == Method::PUT || foreign.ends_with("/versions"), "{method} {foreign}");
                 continue;

@@ -16,6 +16,7 @@ use super::configs::show_deleted;
 use super::output::Renderers;
 use super::secrets::read_value;
 use super::table::Table;
+use super::teams::{self, TeamArgs};
 use super::text::{RenderOptions, card};
 use crate::CliError;
 
@@ -61,12 +62,12 @@ pub struct PutArgs {
     /// File with the URL; - is standard input [default: unchanged]
     #[arg(long, value_name = "FILE")]
     url_file: Option<PathBuf>,
-    /// File with the secret that signs messages, such as from `openssl rand -base64 32` [default: unchanged, or none]
+    /// File with the secret that signs messages, such as from `openssl rand -base64 32` [default: unchanged, or a generated one]
     #[arg(long, value_name = "FILE")]
     signing_secret_file: Option<PathBuf>,
-    /// Remove the signing secret
+    /// Generate another signing secret, and show it once
     #[arg(long, conflicts_with = "signing_secret_file")]
-    unsigned: bool,
+    new_signing_secret: bool,
     /// Form of the messages [default: unchanged, or json]
     #[arg(long, value_parser = ["json", "slack"])]
     format: Option<String>,
@@ -79,12 +80,15 @@ pub struct PutArgs {
     /// Send the messages about all groups and about nodes again
     #[arg(long, conflicts_with = "group")]
     any_group: bool,
+    #[command(flatten)]
+    team: TeamArgs,
 }
 
 const LIST: Renderers<NotificationList> = Renderers {
     text: |list, options| {
         Table::new(&list.items, options)
             .column("NAME", |it| &it.name)
+            .teams(|it| it.team.as_ref())
             .column("FORMAT", |it| &it.format)
             .column("KINDS", |it| joined(&it.kinds, ","))
             .column("GROUP", group_text)
@@ -130,24 +134,30 @@ impl PutArgs {
         let signing_secret = self.signing_secret_file.as_deref().map(read_value).transpose()?;
         Ok(PutNotification {
             url: self.url_file.as_deref().map(read_value).transpose()?,
-            signing_secret: (self.unsigned || signing_secret.is_some()).then_some(signing_secret),
+            signing_secret: (self.new_signing_secret || signing_secret.is_some()).then_some(signing_secret),
             format: self.format.as_deref().map(Into::into),
             kinds: (!self.kinds.is_empty()).then(|| self.kinds.iter().map(|kind| Arc::from(kind.as_str())).collect()),
             group: (self.any_group || self.group.is_some()).then(|| self.group.as_deref().map(Arc::from)),
+            team: self.team.team.clone(),
         })
     }
 }
 
 fn notification_text(it: &Notification, options: &RenderOptions) -> String {
-    card(&[
-        ("name", cell(&it.name)),
-        ("format", format!("{}, {}", cell(&it.format), if it.signed { "signed" } else { "unsigned" })),
+    let mut lines = vec![("name", cell(&it.name))];
+    lines.extend(teams::line(it.team.as_ref()));
+    lines.extend([
+        ("format", cell(&it.format)),
         ("kinds", joined(&it.kinds, ", ")),
         ("group", group_text(it)),
         ("messages", format!("{} waiting, {} dropped", it.waiting, it.dropped)),
         ("state", state_text(it, options)),
         ("changed", format!("{} by {}", age(&it.changed_at, options.now), cell(&it.changed_by))),
-    ])
+    ]);
+    lines.extend(
+        it.signing_secret.as_ref().map(|secret| ("signing secret", format!("{} (shown only once)", cell(secret)))),
+    );
+    card(&lines)
 }
 
 fn group_text(notification: &Notification) -> String {
@@ -178,7 +188,8 @@ mod tests {
             format: MessageFormat::Slack,
             kinds: vec!["rollout.*".into(), "data_loss".into()],
             group: Some("prod".into()),
-            signed: false,
+            team: None,
+            signing_secret: None,
             lost: false,
             waiting: 0,
             dropped: 0,
@@ -189,8 +200,14 @@ mod tests {
         };
         let error = "the receiver answered 502 Bad Gateway".into();
         let failure = Some(NotificationFailure { since: A_MINUTE_AGO.to_owned(), error });
-        let pager =
-            Notification { name: "pager".into(), group: None, signed: true, waiting: 3, failure, ..chat.clone() };
+        let pager = Notification {
+            name: "pager".into(),
+            group: None,
+            signing_secret: Some("whsec_AAAA".to_owned()),
+            waiting: 3,
+            failure,
+            ..chat.clone()
+        };
         assert_snapshot!("card", rendered(ONE, &pager));
         let list =
             NotificationList { applied_index: 7, r#continue: None, items: vec![chat, pager], known_kinds: Vec::new() };

@@ -30,6 +30,7 @@ const LIST: Renderers<PersonList> = Renderers {
         Table::new(&list.items, options)
             .column("NAME", |person| &person.name)
             .column("ROLE", |person| optional(person.role.as_ref()))
+            .teams(|person| person.team.as_ref())
             .column("SESSIONS", |person| person.sessions)
             .column("SIGNED IN", |person| age(&person.signed_in_at, options.now))
             .wide("CLAIMS", |person| joined(&person.claims, ","))
@@ -83,6 +84,7 @@ mod tests {
             role,
             sessions: 2,
             signed_in_at: A_MINUTE_AGO.to_owned(),
+            team: None,
         };
         let items = vec![person("ada@example.com", Some(Role::Operator)), person("grace", None)];
         insta::assert_snapshot!(rendered(LIST, &PersonList { applied_index: 7, r#continue: None, items }));

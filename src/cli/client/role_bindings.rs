@@ -15,6 +15,7 @@ use super::args::{LimitArgs, parse_name};
 use super::cells::{cell, joined, optional};
 use super::output::Renderers;
 use super::table::Table;
+use super::teams::{self, TeamArgs};
 use super::text::card;
 use super::tokens::{confirm_removal, role_parser};
 use crate::CliError;
@@ -34,6 +35,7 @@ pub enum RoleBindingsCommand {
     #[command(after_help = "\
 Examples:
   ampora role-bindings put ops --role operator --claim groups=ops
+  ampora role-bindings put pay --role operator --claim groups=pay-ops --team pay
   ampora role-bindings put review --role viewer --claim project_id=4711 \\
     --issuer https://gitlab.com --audience https://ampora.example.com")]
     Put(PutArgs),
@@ -63,6 +65,8 @@ pub struct PutArgs {
     /// Accept the issuer's JWTs for this audience as tokens, instead of people who sign in
     #[arg(long)]
     audience: Option<String>,
+    #[command(flatten)]
+    team: TeamArgs,
 }
 
 fn parse_claim(text: &str) -> Result<(Arc<str>, Arc<str>), &'static str> {
@@ -74,6 +78,7 @@ const LIST: Renderers<RoleBindingList> = Renderers {
         Table::new(&list.items, options)
             .column("NAME", |binding| &binding.name)
             .column("ROLE", |binding| &binding.role)
+            .teams(|binding| binding.team.as_ref())
             .column("CLAIMS", claims_text)
             .column("ISSUER", |binding| &binding.issuer)
             .column("AUDIENCE", |binding| optional(binding.audience.as_ref()))
@@ -84,13 +89,14 @@ const LIST: Renderers<RoleBindingList> = Renderers {
 
 const BINDING: Renderers<RoleBinding> = Renderers {
     text: |binding, _| {
-        card(&[
-            ("name", cell(&binding.name)),
-            ("role", cell(&binding.role)),
+        let mut lines = vec![("name", cell(&binding.name)), ("role", cell(&binding.role))];
+        lines.extend(teams::line(binding.team.as_ref()));
+        lines.extend([
             ("claims", claims_text(binding)),
             ("issuer", cell(&binding.issuer)),
             ("audience", optional(binding.audience.as_ref())),
-        ])
+        ]);
+        card(&lines)
     },
     names: |binding| vec![cell(&binding.name)],
 };
@@ -107,13 +113,18 @@ pub(super) async fn run(context: &CommandContext, command: RoleBindingsCommand) 
         RoleBindingsCommand::Show { name } => {
             context.show(&context.client.call(SHOW_ROLE_BINDING.at([&name])).await?, BINDING)
         }
-        RoleBindingsCommand::Put(PutArgs { name, role, claims: given, issuer, audience }) => {
+        RoleBindingsCommand::Put(PutArgs { name, role, claims: given, issuer, audience, team: TeamArgs { team } }) => {
             let claims: BTreeMap<_, _> = given.iter().cloned().collect();
             if claims.len() < given.len() {
                 return Err(CliError::Usage("a binding has one value for each claim; create a binding for each value"));
             }
-            let body =
-                NewRoleBinding { audience: audience.map(Into::into), claims, issuer: issuer.map(Into::into), role };
+            let body = NewRoleBinding {
+                audience: audience.map(Into::into),
+                claims,
+                issuer: issuer.map(Into::into),
+                role,
+                team,
+            };
             context.show(&context.client.call(PUT_ROLE_BINDING.at([&name]).body(&body)).await?, BINDING)
         }
         RoleBindingsCommand::Delete { name } => {
@@ -136,6 +147,7 @@ mod tests {
             issuer: "https://id.example".into(),
             name: name.into(),
             role: Role::Operator,
+            team: audience.map(|_| "pay".into()),
         };
         let items = vec![binding("ci", Some("fleet")), binding("ops", None)];
         insta::assert_snapshot!(rendered(LIST, &RoleBindingList { applied_index: 7, r#continue: None, items }));

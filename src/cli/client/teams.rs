@@ -33,7 +33,7 @@ Examples:
         #[arg(long, value_name = "TEXT")]
         description: Option<Arc<str>>,
     },
-    /// Delete a team that has no agents, groups, configurations, secrets or tokens
+    /// Delete a team that has no agents and no objects left
     Delete {
         /// Team
         #[arg(value_parser = parse_name)]

@@ -112,16 +112,16 @@ impl Archive {
         Some(self.series.entry(subject).or_default())
     }
 
-    /// Returns a copy of the series of one group and of its edges, for reading.
+    /// Returns a copy of the series of one group and of its edges from the time `since` on, for reading.
     #[must_use]
-    pub fn of_group(&self, group: &str) -> Self {
+    pub fn of_group(&self, group: &str, since: WallTime) -> Self {
         let is_own =
             |subject: &Subject| matches!(subject, Subject::Group(name) | Subject::Edge(name, _) if **name == *group);
         let own = self.series.iter().filter(|(subject, _)| is_own(subject));
         let mut copy = Self::default();
         for (subject, series) in own {
             copy.counts[subject.kind()] += 1;
-            copy.series.insert(subject.clone(), series.clone());
+            copy.series.insert(subject.clone(), series.since(since));
         }
         copy
     }

@@ -16,11 +16,16 @@ use ampora_time::{FleetTime, WallTime};
 fn settings(format: MessageFormat) -> NotificationSettings {
     let [url, key] = [1, 2].map(|byte| Sealed { key: KeyId([3; 16]), nonce: [4; 12], bytes: vec![byte] });
     let (kinds, group) = (vec!["rollout.*".into()], Some("edge".into()));
-    NotificationSettings { url, signing_key: Some(key), format, kinds, group }
+    NotificationSettings { url, signing_key: key, format, kinds, group, team: Some("pay".into()) }
 }
 
 fn loss() -> GroupLoss {
-    GroupLoss { agents: 5, signals: [Signal::Logs].into(), destinations: ["logs.example:443".into()].into() }
+    GroupLoss {
+        team: Some("pay".into()),
+        agents: 5,
+        signals: [Signal::Logs].into(),
+        destinations: ["logs.example:443".into()].into(),
+    }
 }
 
 pub(crate) fn proposals() -> [Proposal; 5] {
@@ -61,7 +66,9 @@ pub(crate) fn rows() -> Vec<Row> {
     // A sample only pins bytes, so its kind need not fit its subject.
     for (kind, subject) in NoticeKind::ALL.iter().copied().zip(subjects.into_iter().cycle()) {
         let (at_fleet, group) = (FleetTime::from_ms(18), Some(kind.as_str().into()));
-        rows.push(Row::Notice(Notice { seq: 12, lineage: 19, at, at_fleet, kind, group, subject }.into()));
+        rows.push(Row::Notice(
+            Notice { seq: 12, lineage: 19, at, at_fleet, kind, team: Some("pay".into()), group, subject }.into(),
+        ));
     }
     rows
 }

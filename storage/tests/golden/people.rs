@@ -11,6 +11,7 @@ pub(crate) fn binding() -> RoleBinding {
         audience: Some("ampora".into()),
         claims: vec![("groups".into(), "ops".into())],
         role: Role::Operator,
+        team: Some("pay".into()),
     }
 }
 

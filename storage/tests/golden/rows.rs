@@ -100,6 +100,7 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         withdrawn: Some(ReleaseId([4; 16])),
         admission,
         rollout: Some(rollouts::ROLLOUT),
+        created_at: WallTime::from_ms(11),
         revision: 12,
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),

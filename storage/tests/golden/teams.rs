@@ -17,12 +17,13 @@ pub(crate) fn proposals() -> [Proposal; 2] {
 
 pub(crate) fn rows() -> Vec<Row> {
     let (created_at, created_by) = (WallTime::from_ms(1), "admin".into());
-    let team = Team { name: "pay".into(), description: "Payments".into(), created_at, created_by };
+    let team = Team { name: "pay".into(), description: "Payments".into(), created_at, created_by, audit_after: 4 };
     let rejections = [
         Rejection::UnknownTeam("pay".into()),
         Rejection::TeamInUse("pay".into(), "agents".into()),
         Rejection::NameTaken("edge".into()),
         Rejection::OutsideTeam,
+        Rejection::TeamRemains("pay".into()),
         Rejection::TeamIsFixed("edge".into()),
         Rejection::GroupHasTeam("edge".into()),
     ];

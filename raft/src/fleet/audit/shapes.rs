@@ -176,6 +176,7 @@ impl From<&RoleBinding> for Json {
             ("issuer", Self::from(&binding.issuer)),
             ("role", Self::from(role_name(binding.role))),
         ])
+        .with_team(binding.team.as_ref())
     }
 }
 

@@ -283,6 +283,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         withdrawn: renamed.and_then(|old| old.withdrawn),
         admission: renamed.map_or(Admission::All, |old| old.admission),
         rollout: None,
+        created_at: cx.wall_time,
         revision: cx.index,
         changed_at: cx.wall_time,
         changed_by: Arc::clone(cx.actor),

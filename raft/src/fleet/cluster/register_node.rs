@@ -70,7 +70,12 @@ impl Command for RegisterNode {
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
             fleet.record_event(cx, "cluster", None, ("node.up", &self.name), after);
-            fleet.announce(cx, NoticeKind::NodeUp, None, Subject::Node { id: self.node, name: Arc::clone(&self.name) });
+            fleet.announce(
+                cx,
+                NoticeKind::NodeUp,
+                (None, None),
+                Subject::Node { id: self.node, name: Arc::clone(&self.name) },
+            );
         }
         Ok(Registration { epoch })
     }

@@ -102,7 +102,7 @@ impl Fleet {
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
             self.record_event(cx, "cluster", None, ("node.down", &name), after);
-            self.announce(cx, NoticeKind::NodeDown, None, Subject::Node { id, name });
+            self.announce(cx, NoticeKind::NodeDown, (None, None), Subject::Node { id, name });
         }
     }
 

@@ -33,7 +33,8 @@ impl Command for DeleteNotification {
         let mut outbox = Outbox::clone(&fleet.outbox);
         outbox.dropped.remove(name);
         fleet.outbox.set(cx, outbox);
-        cx.audit("notification.delete", name, audited(&removed.settings, Some(&removed.settings)), Json::Null);
+        let settings = &removed.settings;
+        cx.audit_in(settings.team.as_ref(), "notification.delete", name, audited(settings, Some(settings)), Json::Null);
         Ok(())
     }
 }

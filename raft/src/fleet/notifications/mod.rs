@@ -69,16 +69,17 @@ impl Fleet {
 
     /// Records a notice if some notification wants it. If there are too many notices, the oldest is given up.
     ///
+    /// The notifications of `team`, and those without a team, may want it.
     /// The entry must have room for [`super::limits::NOTICE_ROWS`] more rows.
     pub(super) fn announce(
         &mut self,
         cx: &mut Context<'_>,
         kind: NoticeKind,
-        group: Option<Arc<str>>,
+        (team, group): (Option<Arc<str>>, Option<Arc<str>>),
         subject: Subject,
     ) {
         let (seq, lineage) = (self.outbox.last.saturating_add(1), self.meta.lineage);
-        let notice = Notice { seq, lineage, at: cx.wall_time, at_fleet: cx.fleet_time, kind, group, subject };
+        let notice = Notice { seq, lineage, at: cx.wall_time, at_fleet: cx.fleet_time, kind, team, group, subject };
         if !self.is_awaited(&notice) {
             return;
         }

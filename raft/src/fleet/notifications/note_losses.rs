@@ -31,6 +31,7 @@ impl Command for NoteLosses {
         let is_too_large = |(group, loss): &(Arc<str>, Option<GroupLoss>)| {
             let mut destinations = loss.iter().flat_map(|loss| &loss.destinations).enumerate();
             group.len() > KEY_BYTES_MAX
+                || loss.iter().flat_map(|loss| &loss.team).any(|team| team.len() > KEY_BYTES_MAX)
                 || destinations.any(|(index, name)| index >= LOSS_DESTINATIONS_MAX || name.len() > ADDRESS_BYTES_MAX)
         };
         if self.groups.len() > LOSSES_STEP || self.groups.iter().any(is_too_large) {
@@ -50,7 +51,8 @@ impl Command for NoteLosses {
                 }
                 (Some(_) | None, Some(_)) | (None, None) => continue,
             };
-            fleet.announce(cx, kind, (!group.is_empty()).then(|| Arc::clone(group)), Subject::Loss(loss));
+            let place = (loss.team.clone(), (!group.is_empty()).then(|| Arc::clone(group)));
+            fleet.announce(cx, kind, place, Subject::Loss(loss));
         }
         Ok(())
     }

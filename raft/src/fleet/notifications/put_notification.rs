@@ -8,10 +8,11 @@ use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{KEY_BYTES_MAX, NOTIFICATION_BYTES_MAX, NOTIFICATIONS_MAX};
 use crate::fleet::sizes::encoded_bytes;
+use crate::fleet::teams::check_same_team;
 use crate::fleet::{Fleet, limit_reached};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{MessageFormat, Notification, NotificationSettings};
+use crate::records::{Group, MessageFormat, Notification, NotificationSettings};
 
 /// Stores the settings of a notification. A new one gets only later notices; an existing one keeps its backlog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,8 @@ pub struct PutNotification {
     pub name: Arc<str>,
     /// The [`Notification::revision`] that the proposer has seen. The proposal is rejected if there is another one.
     pub replaces: Option<u64>,
-    /// The settings, at most [`NOTIFICATION_BYTES_MAX`] bytes.
+    /// The settings, at most [`NOTIFICATION_BYTES_MAX`] bytes. Without a team, they keep the stored one, or get that of
+    /// the proposer.
     pub settings: NotificationSettings,
 }
 
@@ -34,6 +36,12 @@ impl Command for PutNotification {
         check_length(name, KEY_BYTES_MAX, "name of a notification")?;
         let stored = fleet.notification(name).cloned();
         let before = stored.as_ref().map(|stored| &stored.settings);
+        let team = match before {
+            Some(it) => check_same_team(name, it.team.as_ref(), settings.team.as_ref()).map(|()| it.team.clone())?,
+            None => fleet.owner_of_new(cx, settings.team.as_ref())?,
+        };
+        let settings = &NotificationSettings { team, ..settings.clone() };
+        let is_usable = |group: &Arc<Group>| settings.team.is_none() || settings.team == group.team;
         let new_group = settings.group.as_ref().filter(|_| before.is_none_or(|it| it.group != settings.group));
         if encoded_bytes(settings) > NOTIFICATION_BYTES_MAX {
             return Err(Rejection::TooLarge("notification".into()));
@@ -41,7 +49,7 @@ impl Command for PutNotification {
             || settings.sealed().any(|sealed| fleet.keyring.has_lost(sealed))
         {
             return Err(Rejection::ChangeOutdated);
-        } else if let Some(group) = new_group.filter(|group| fleet.groups.get(*group).is_none()) {
+        } else if let Some(group) = new_group.filter(|group| !fleet.groups.get(*group).is_some_and(is_usable)) {
             return Err(Rejection::UnknownGroup(Arc::clone(group)));
         } else if stored.is_none() && fleet.notifications.len() >= NOTIFICATIONS_MAX {
             return Err(limit_reached("notifications", NOTIFICATIONS_MAX));
@@ -62,7 +70,7 @@ impl Command for PutNotification {
         };
         fleet.notifications.put(cx, Arc::clone(name), notification);
         let shown_before = before.map_or(Json::Null, |before| audited(before, Some(before)));
-        cx.audit("notification.put", name, shown_before, audited(settings, before));
+        cx.audit_in(settings.team.as_ref(), "notification.put", name, shown_before, audited(settings, before));
         Ok(())
     }
 }
@@ -70,17 +78,16 @@ impl Command for PutNotification {
 /// Represents settings in an audit record. It shows only whether the encrypted values differ from those `before`.
 pub(super) fn audited(settings: &NotificationSettings, before: Option<&NotificationSettings>) -> Json {
     let hidden = |is_kept: bool| Json::from(if is_kept { "hidden" } else { "new" });
-    let signing_key = settings.signing_key.as_ref();
-    let signing_secret = signing_key.map(|key| hidden(before.is_some_and(|it| it.signing_key.as_ref() == Some(key))));
     let format = match settings.format {
         MessageFormat::Json => "json",
         MessageFormat::Slack => "slack",
     };
     Json::object([
         ("url", hidden(before.is_some_and(|before| before.url == settings.url))),
-        ("signing_secret", Json::or_null(signing_secret)),
+        ("signing_secret", hidden(before.is_some_and(|before| before.signing_key == settings.signing_key))),
         ("format", Json::from(format)),
         ("kinds", Json::List(settings.kinds.iter().map(Json::from).collect())),
         ("group", Json::or_null(settings.group.as_ref())),
     ])
+    .with_team(settings.team.as_ref())
 }

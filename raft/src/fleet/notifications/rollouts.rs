@@ -21,7 +21,7 @@ impl Fleet {
             confirmed: rollout.progress.counts.confirmed,
             stranded: rollout.progress.counts.stranded,
         };
-        self.announce(cx, kind, Some(Arc::clone(&rollout.group)), subject);
+        self.announce(cx, kind, (rollout.to.team.clone(), Some(Arc::clone(&rollout.group))), subject);
     }
 }
 

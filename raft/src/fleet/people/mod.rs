@@ -5,10 +5,11 @@ pub(crate) mod delete_role_binding;
 pub(crate) mod put_role_binding;
 pub(crate) mod sign_in_person;
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::fleet::Fleet;
-use crate::records::{Person, Role, RoleBinding};
+use crate::records::{Person, RoleBinding};
 
 impl Fleet {
     /// Returns the role binding with this name.
@@ -31,13 +32,19 @@ impl Fleet {
         self.people.after(after.map(Arc::from))
     }
 
-    /// Returns the highest role that the bindings give to a person, or `None` if the person has no access.
-    pub fn role_of(&self, person: &Person) -> Option<Role> {
-        let matches = |binding: &&Arc<RoleBinding>| {
+    /// Returns the binding that gives a person a role and a team, or `None` if the person has no access.
+    pub fn binding_of(&self, person: &Person) -> Option<&Arc<RoleBinding>> {
+        self.strongest_binding(|binding| {
             binding.audience.is_none()
                 && binding.issuer == person.issuer
                 && binding.claims.iter().all(|claim| person.claims.binary_search(claim).is_ok())
-        };
-        self.role_bindings.values().filter(matches).map(|binding| binding.role).max()
+        })
+    }
+
+    /// Returns the one binding that counts among those that match: that with the highest role, then one without a team,
+    /// then the first by name. The role of one binding is never joined with the team of another.
+    pub fn strongest_binding(&self, matches: impl Fn(&RoleBinding) -> bool) -> Option<&Arc<RoleBinding>> {
+        let matching = self.role_bindings.values().filter(|binding| matches(binding));
+        matching.min_by_key(|binding| (Reverse(binding.role), binding.team.is_some()))
     }
 }

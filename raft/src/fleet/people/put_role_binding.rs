@@ -27,6 +27,7 @@ impl Command for PutRoleBinding {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let binding = &self.binding;
         check_size(binding)?;
+        fleet.owner_of_new(cx, binding.team.as_ref())?;
         let stored = fleet.role_binding(&binding.name).map(|stored| &**stored);
         if stored == Some(binding) {
             return Ok(());
@@ -34,7 +35,9 @@ impl Command for PutRoleBinding {
         if stored.is_none() && fleet.role_bindings.len() >= ROLE_BINDINGS_MAX {
             return Err(limit_reached("role bindings", ROLE_BINDINGS_MAX));
         }
-        cx.audit("role_binding.put", &binding.name, Json::or_null(stored), Json::from(binding));
+        // The record of a move shows the binding in both teams, so neither may see it.
+        let team = binding.team.as_ref().filter(|_| stored.is_none_or(|stored| stored.team == binding.team));
+        cx.audit_in(team, "role_binding.put", &binding.name, Json::or_null(stored), Json::from(binding));
         fleet.role_bindings.put(cx, Arc::clone(&binding.name), binding.clone());
         Ok(())
     }

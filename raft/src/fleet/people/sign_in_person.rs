@@ -44,7 +44,8 @@ impl Command for SignInPerson {
             return Ok(());
         }
         let action = if self.session.is_some() { "session.create" } else { "session.refuse" };
-        cx.audit(action, id, Json::Null, Json::object([("claims", Json::labels(&person.claims))]));
+        let binding = fleet.binding_of(&person).map(|binding| &binding.name);
+        cx.audit(action, id, Json::Null, Json::object([("role_binding", Json::or_null(binding))]));
         if let Some(displaced) = displaced {
             fleet.remove_person(cx, &displaced);
         }

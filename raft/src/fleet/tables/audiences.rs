@@ -52,13 +52,17 @@ audiences! {
     Enrollment: it => Audience::private(team_in(&it.labels)),
     EnrollmentToken: it => Audience::private(it.team()),
     Group: it => Audience::private(it.team.as_ref()),
+    GroupLoss: it => Audience::private(it.team.as_ref()),
+    Notice: it => Audience::private(it.team.as_ref()),
+    Notification: it => Audience::private(it.settings.team.as_ref()),
+    RoleBinding: it => Audience::private(it.team.as_ref()),
     Rollout: it => Audience::private(it.to.team.as_ref()),
     Secret: it => Audience::private(it.team.as_ref()),
     Token: it => Audience::private(it.team.as_ref()),
 
     // A team uses configurations without a team, and its agents may be members of a group without one.
     Configuration: it => Audience::shared(it.team.as_ref()),
-    Quarantines: it => Audience::shared(it.releases.first().and_then(|first| first.release.team.as_ref())),
+    Quarantines: it => Audience::shared(it.team()),
     Release: it => Audience::shared(it.reference.team.as_ref()),
 
     // Callers reach these only by a key that they have found in another record. A node decrypts all values together.
@@ -76,12 +80,8 @@ audiences! {
     Node: _ => Audience::AllTeams,
     Peer: _ => Audience::AllTeams,
 
-    GroupLoss: _ => Audience::NoTeam,
     JoinToken: _ => Audience::NoTeam,
     Lease: _ => Audience::NoTeam,
-    Notice: _ => Audience::NoTeam,
-    Notification: _ => Audience::NoTeam,
     Person: _ => Audience::NoTeam,
-    RoleBinding: _ => Audience::NoTeam,
     StageEdits: _ => Audience::NoTeam,
 }

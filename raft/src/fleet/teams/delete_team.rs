@@ -30,6 +30,10 @@ impl Command for DeleteTeam {
         }
         cx.audit("team.delete", name, Json::from(&**team), Json::Null);
         fleet.teams.remove(cx, name);
+        let quarantines = fleet.quarantines.values().filter(|row| row.team() == Some(name));
+        for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
+            fleet.quarantines.remove(cx, &group);
+        }
         Ok(())
     }
 }
@@ -44,6 +48,8 @@ fn first_possession(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
         ("secrets", own.secrets(None).next().is_some()),
         ("API tokens", own.tokens().next().is_some()),
         ("enrollment tokens", own.enrollment_tokens(None).next().is_some()),
+        ("role bindings", own.role_bindings(None).next().is_some()),
+        ("notifications", own.notifications(None).next().is_some()),
         ("a place in the `teams` of a group", fleet.groups(None).any(|group| group.teams.contains(team))),
     ];
     kinds.into_iter().find(|(_, exists)| *exists).map(|(what, _)| what)

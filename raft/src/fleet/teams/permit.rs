@@ -33,6 +33,7 @@ impl Permit<'_> {
         match proposal {
             Proposal::StageBody(_)
             | Proposal::StageEdits(_)
+            | Proposal::SignInPerson(_)
             | Proposal::CreateToken(_)
             | Proposal::CreateEnrollmentToken(_) => Ok(()),
             Proposal::Change(change) => self.change(change),
@@ -52,9 +53,19 @@ impl Permit<'_> {
             Proposal::MoveDispatch(it) => self.dispatch(it.dispatch),
             Proposal::CancelDispatch(it) => self.dispatch(it.dispatch),
             Proposal::DeleteToken(it) => token(own.tokens.get(&it.id).is_some(), &it.id),
-            Proposal::ChangeBrowserSessions(it) => token(own.tokens.get(&it.holder).is_some(), &it.holder),
+            Proposal::ChangeBrowserSessions(it) => {
+                let binding = self.whole.person(&it.holder).and_then(|person| own.binding_of(person));
+                token(own.tokens.get(&it.holder).is_some() || binding.is_some(), &it.holder)
+            }
+            Proposal::PutNotification(it) => {
+                let is_usable = own.notification(&it.name).is_some() || self.whole.notification(&it.name).is_none();
+                require(is_usable, || Rejection::NameTaken(Arc::clone(&it.name)))
+            }
+            Proposal::DeleteNotification(it) => {
+                require(own.notification(&it.name).is_some(), || Rejection::UnknownNotification(Arc::clone(&it.name)))
+            }
             Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
-            // The first secret of the cluster creates the key.
+            // The first secret or notification of the cluster creates the key.
             Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),
             _ => Err(Rejection::OutsideTeam),
         }

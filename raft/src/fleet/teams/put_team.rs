@@ -32,11 +32,13 @@ impl Command for PutTeam {
         let mut team = match stored {
             Some(stored) => stored.clone(),
             None if fleet.teams.len() >= TEAMS_MAX => return Err(limit_reached("teams", TEAMS_MAX)),
+            None if has_remains(fleet, &self.name) => return Err(Rejection::TeamRemains(Arc::clone(&self.name))),
             None => Team {
                 name: Arc::clone(&self.name),
                 description: Arc::default(),
                 created_at: cx.wall_time,
                 created_by: Arc::clone(cx.actor),
+                audit_after: fleet.audit().last,
             },
         };
         team.description = self.description.clone().unwrap_or(team.description);
@@ -47,4 +49,12 @@ impl Command for PutTeam {
         }
         Ok(())
     }
+}
+
+/// Returns `true` if a deleted team with this name has left records that a new team would see.
+fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
+    let own = fleet.narrowed(name);
+    own.rollouts.values().next().is_some()
+        || own.dispatches.values().next().is_some()
+        || own.quarantines.values().any(|row| row.team().is_some())
 }

@@ -24,7 +24,7 @@ pub(super) fn first_keyring() -> Proposal {
 
 pub(super) fn settings(kinds: &str, group: Option<&str>) -> NotificationSettings {
     let (kinds, group) = (kinds.split(',').map(Arc::from).collect(), group.map(Arc::from));
-    NotificationSettings { url: sealed(), signing_key: None, format: MessageFormat::Json, kinds, group }
+    NotificationSettings { url: sealed(), signing_key: sealed(), format: MessageFormat::Json, kinds, group, team: None }
 }
 
 impl Log {

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::outcome::Rejection;
-use crate::proposal::{DeletePerson, DeleteRoleBinding, PutRoleBinding, SignInPerson};
+use crate::proposal::{DeletePerson, DeleteRoleBinding, PutRoleBinding, PutTeam, SignInPerson};
 use crate::records::{BrowserSession, Claim, Person, PersonName, Role, RoleBinding};
 
 const ISSUER: &str = "https://id.example";
@@ -15,7 +15,7 @@ fn groups(names: &[&str]) -> Vec<Claim> {
 }
 
 fn binding(name: &str, wanted: &[&str], role: Role) -> RoleBinding {
-    RoleBinding { name: name.into(), issuer: ISSUER.into(), audience: None, claims: groups(wanted), role }
+    RoleBinding { name: name.into(), issuer: ISSUER.into(), audience: None, claims: groups(wanted), role, team: None }
 }
 
 fn person(issuer: &str, subject: &str, name: &str) -> Person {
@@ -48,7 +48,7 @@ fn a_person_has_the_highest_role_of_the_bindings_that_match_entirely() {
     let (mut log, ada) = (Log::default(), person(ISSUER, "1", "ada"));
     let mut role_with = |binding| {
         assert_eq!(log.outcome(PutRoleBinding { binding }.into()), Outcome::Done);
-        log.fleet.role_of(&ada)
+        log.fleet.binding_of(&ada).map(|binding| binding.role)
     };
     assert_eq!(role_with(binding("a", &["ops", "root"], Role::Admin)), None);
     assert_eq!(role_with(RoleBinding { issuer: "other".into(), ..binding("b", &["ops"], Role::Admin) }), None);
@@ -56,6 +56,21 @@ fn a_person_has_the_highest_role_of_the_bindings_that_match_entirely() {
     assert_eq!(role_with(binding("d", &["dev", "ops"], Role::Operator)), Some(Role::Operator));
     assert_eq!(role_with(binding("e", &["dev"], Role::Viewer)), Some(Role::Operator));
     assert_eq!(role_with(binding("d", &["root"], Role::Operator)), Some(Role::Viewer));
+}
+
+#[test]
+fn the_role_and_the_team_come_from_one_binding() {
+    let (mut log, ada) = (Log::default(), person(ISSUER, "1", "ada"));
+    log.outcome(PutTeam { name: "pay".into(), description: None }.into()).check().unwrap();
+    let mut rights_with = |name, role, team: Option<&str>| {
+        let binding = RoleBinding { team: team.map(Arc::from), ..binding(name, &["ops"], role) };
+        log.outcome(PutRoleBinding { binding }.into()).check()?;
+        Ok(log.fleet.binding_of(&ada).map(|binding| (binding.role, binding.team.is_some())))
+    };
+    assert_eq!(rights_with("a", Role::Admin, Some("absent")), Err(Rejection::UnknownTeam("absent".into())));
+    assert_eq!(rights_with("a", Role::Operator, Some("pay")), Ok(Some((Role::Operator, true))));
+    assert_eq!(rights_with("b", Role::Viewer, None), Ok(Some((Role::Operator, true))));
+    assert_eq!(rights_with("b", Role::Operator, None), Ok(Some((Role::Operator, false))));
 }
 
 #[test]

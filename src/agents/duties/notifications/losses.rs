@@ -53,12 +53,14 @@ impl Differences {
         let announced: BTreeMap<_, _> = fleet.announced_losses().collect();
         // Without a notification nothing is announced, so that the first one learns of the losses that go on.
         let has_notifications = fleet.notifications(None).next().is_some();
-        let losses = if has_notifications { losses_by_group(&board.figures) } else { BTreeMap::new() };
+        let losses = if has_notifications { losses_by_group(fleet, &board.figures) } else { BTreeMap::new() };
         // The agents of a missing node may still lose data.
         let ended = announced.keys().filter(|group| board.missing.is_empty() && !losses.contains_key(**group));
         let mut changes: Vec<_> = ended.map(|group| (Arc::clone(group), None)).collect();
         for (group, loss) in losses {
-            let news = announced.get(&group).map_or(Some(loss.clone()), |known| widened(known, loss));
+            // Another team may have taken the name of the group.
+            let known = announced.get(&group).filter(|known| known.team == loss.team);
+            let news = known.map_or(Some(loss.clone()), |known| widened(known, loss));
             changes.extend(news.map(|loss| (group, Some(loss))));
         }
         let before = std::mem::take(&mut self.0);
@@ -72,11 +74,12 @@ impl Differences {
     }
 }
 
-fn losses_by_group(figures: &Figures) -> BTreeMap<Arc<str>, GroupLoss> {
+fn losses_by_group(fleet: &Fleet, figures: &Figures) -> BTreeMap<Arc<str>, GroupLoss> {
     let mut losses = BTreeMap::<_, GroupLoss>::new();
     for (place, shared) in &figures.losses {
         let loss = losses.entry(Arc::clone(&place.group)).or_default();
         loss.agents = loss.agents.max(u32::try_from(shared.agents).unwrap_or(u32::MAX));
+        loss.team = fleet.group(&place.group).and_then(|group| group.team.clone());
         loss.signals.insert(place.signal);
         if let Some(name) = place.destination.as_ref().filter(|_| loss.destinations.len() < LOSS_DESTINATIONS_MAX) {
             loss.destinations.insert(name[..name.floor_char_boundary(ADDRESS_BYTES_MAX)].into());
@@ -122,7 +125,8 @@ mod tests {
             site.apply(vault.new_keyring(&site.fleet).unwrap());
             let url = vault.contents(&site.fleet).seal_credential(site.fleet.keyring(), "", b"").unwrap();
             let (format, kinds) = (MessageFormat::Json, vec!["*".into()]);
-            let settings = NotificationSettings { url, signing_key: None, format, kinds, group: None };
+            let settings =
+                NotificationSettings { signing_key: url.clone(), url, format, kinds, group: None, team: None };
             site.apply(PutNotification { name: "chat".into(), replaces: None, settings });
             site
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_base::access::secrets;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Person, Role, Token};
+use ampora_raft::records::{Person, RoleBinding, Token};
 use ampora_time::DeadlineTime;
 
 use super::{Caller, Credential};
@@ -23,26 +23,26 @@ pub(crate) struct Holder {
 impl Holder {
     /// Returns the token with this secret.
     pub(crate) fn with_secret(api: &Api, secret: &str) -> Option<Self> {
-        let (fleet, hash) = (api.backend.view().fleet, secrets::hash(secret));
+        let (fleet, hash) = (api.whole().backend.view().fleet, secrets::hash(secret));
         Self::of_token(api, &fleet, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
     }
 
     /// Returns the token or the person with this ID.
     pub(crate) fn with_id(api: &Api, id: &str) -> Option<Self> {
-        let fleet = api.backend.view().fleet;
+        let fleet = api.whole().backend.view().fleet;
         match fleet.person(id) {
-            Some(person) => Some(Self::of_person(person, fleet.role_of(person)?)),
+            Some(person) => Some(Self::of_person(person, fleet.binding_of(person)?)),
             None => Self::of_token(api, &fleet, fleet.token_with_id(id)?),
         }
     }
 
-    pub(crate) fn of_person(person: &Person, role: Role) -> Self {
+    pub(crate) fn of_person(person: &Person, binding: &RoleBinding) -> Self {
         let caller = Caller {
             actor: Arc::clone(person.name.text()),
             person: Some(person.name.clone()),
             token: Arc::clone(&person.id),
-            role,
-            team: None,
+            role: binding.role,
+            team: binding.team.clone(),
             credential: Credential::Token,
         };
         Self { caller, expires_at: None, token_hash: None }

@@ -1,6 +1,5 @@
 //! Authenticates programs, such as CI jobs, by a JWT of an issuer that a role binding names.
 
-use std::cmp::Reverse;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -55,20 +54,20 @@ impl VerifiedJwt {
     pub(super) fn caller(&self, api: &Api) -> Option<Caller> {
         let claims = &self.0;
         claims.check_time(api.backend.now().wall_time).ok()?;
-        let matches = |binding: &&Arc<RoleBinding>| {
+        let matches = |binding: &RoleBinding| {
             *binding.issuer == *claims.issuer()
                 && binding.audience.as_ref().is_some_and(|audience| claims.has("aud", audience))
                 && binding.claims.iter().all(|(name, value)| claims.has(name, value))
         };
         let fleet = api.backend.view().fleet;
-        let binding = fleet.role_bindings(None).filter(matches).min_by_key(|binding| Reverse(binding.role))?;
+        let binding = fleet.strongest_binding(matches)?;
         let subject = claims.subject();
         Some(Caller {
             actor: printable(&subject[..subject.floor_char_boundary(ACTOR_BYTES_MAX)]).into(),
             person: None,
             token: format!("binding:{}", binding.name).into(),
             role: binding.role,
-            team: None,
+            team: binding.team.clone(),
             credential: Credential::Jwt,
         })
     }

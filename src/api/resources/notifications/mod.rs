@@ -38,28 +38,36 @@ const KINDS_MAX: usize = 32;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "notifications",
     text: "Receivers of messages about rollouts, lost data and lost nodes.",
-    routes: &[routes],
+    team_routes: &[routes],
+    routes: &[],
     parameters: &[PathParameter::NAME],
 };
 
 fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_NOTIFICATIONS, ADMIN, list).returns(200, "A page of results"),
-        Route::new(SHOW_NOTIFICATION, ADMIN, show).returns(200, "The notification").errors(&[Code::NotificationNotFound]),
+        Route::new(SHOW_NOTIFICATION, ADMIN, show)
+            .returns(200, "The notification")
+            .errors(&[Code::NotificationNotFound]),
         Route::write(PUT_NOTIFICATION, ADMIN, put)
             .description(
-                "The URL and the signing secret are encrypted with the secrets key. Messages that are waiting go to the \
-                 new URL, if the new settings want them.",
+                "The URL and the signing secret are encrypted with the secrets key. A signing secret that the node \
+                 generates is returned only in this response. Messages that are waiting go to the new URL, if the new \
+                 settings want them.",
             )
-            .example(json!({"url": "https://chat.example/hook", "format": "slack", "kinds": ["rollout.*", "data_loss"]}))
+            .example(
+                json!({"url": "https://chat.example/hook", "format": "slack", "kinds": ["rollout.*", "data_loss"]}),
+            )
             .returns(200, "The updated notification")
             .returns(201, "The new notification")
             .errors(&[
                 Code::GroupNotFound,
                 Code::InvalidParameter,
+                Code::NameTaken,
                 Code::NotificationNotFound,
                 Code::SecretsKeyFile,
                 Code::SecretsKeyMissing,
+                Code::TeamNotFound,
                 Code::ValidationFailed,
             ]),
         Route::write(DELETE_NOTIFICATION, ADMIN, delete)
@@ -110,19 +118,28 @@ async fn put(
         // The parser's message may quote the URL.
         Code::ValidationFailed => Problem::new(
             Code::ValidationFailed,
-            "the body can have the texts url, signing_secret, format and group, and the list kinds",
+            "the body can have the texts url, signing_secret, format, group and team, and the list kinds",
         ),
         _ => problem,
     })?;
-    let edit = Edit::parse(&api, body)?;
+    let mut edit = Edit::parse(&api, body)?;
     let fleet = prepare_to_encrypt(&api, &mut write).await?.fleet;
     let replaces = fleet.notification(&name).map(|stored| stored.revision);
+    let mut generated = None;
     if write.earlier_outcome(&fleet)?.is_none() {
+        if edit.signing_key.as_ref().map_or(replaces.is_none(), Option::is_none) {
+            let (key, text) = Credential::new_signing_secret();
+            (edit.signing_key, generated) = (Some(Some(key)), Some(text));
+        }
         let settings = edit.into_settings(&api, &fleet, &name)?;
+        let signing_key = settings.signing_key.clone();
         write.propose(&api, PutNotification { name: Arc::clone(&name), replaces, settings }).await?;
+        // A request with the same idempotency key may have been first.
+        let stored = api.backend.view().fleet.notification(&name).cloned();
+        generated = generated.filter(|_| stored.is_some_and(|it| it.settings.signing_key == signing_key));
     }
     let (status, fleet) = (replaces.map_or(StatusCode::CREATED, |_| StatusCode::OK), api.backend.view().fleet);
-    Ok((status, Json(to_body(&fleet, find(&fleet, &name)?))))
+    Ok((status, Json(rest::Notification { signing_secret: generated, ..to_body(&fleet, find(&fleet, &name)?) })))
 }
 
 async fn delete(
@@ -156,6 +173,7 @@ struct Edit {
     format: Option<MessageFormat>,
     kinds: Option<Vec<Arc<str>>>,
     group: Option<Option<Arc<str>>>,
+    team: Option<Arc<str>>,
 }
 
 impl Edit {
@@ -169,29 +187,27 @@ impl Edit {
             format: body.format.as_ref().map(parse_format).transpose()?,
             kinds: body.kinds.map(check_kinds).transpose()?,
             group: group.transpose()?,
+            team: body.team,
         })
     }
 
     fn into_settings(self, api: &Api, fleet: &Fleet, name: &str) -> Result<NotificationSettings, Problem> {
         let (contents, keyring) = (api.backend.vault().contents(fleet), fleet.keyring());
         let stored = fleet.notification(name).map(|stored| &stored.settings);
-        let seal_or_keep = |given: Option<Credential>, stored: Option<&Sealed>, pointer: &str| match given {
-            Some(given) => Ok(Some(given.seal((&contents, keyring), name, stored).map_err(ChangeError::from)?)),
-            None if stored.is_some_and(|stored| keyring.has_lost(stored)) => Err(Problem::at(
-                Code::ValidationFailed,
-                pointer,
-                "the value was lost with the secrets key: set it again",
-            )),
-            None => Ok(stored.cloned()),
+        let seal_or_keep = |given: Option<Credential>, stored: Option<&Sealed>, pointer: &str| {
+            let invalid = |detail| Err(Problem::at(Code::ValidationFailed, pointer, detail));
+            match (given, stored) {
+                (Some(given), _) => Ok(given.seal((&contents, keyring), name, stored).map_err(ChangeError::from)?),
+                (None, Some(stored)) if !keyring.has_lost(stored) => Ok(stored.clone()),
+                (None, Some(_)) => invalid("the value was lost with the secrets key: set it again"),
+                (None, None) => invalid("a new notification needs a URL"),
+            }
         };
-        let url = seal_or_keep(self.url, stored.map(|stored| &stored.url), "/url")?;
-        let stored_key = stored.and_then(|stored| stored.signing_key.as_ref());
+        let stored_key = stored.map(|stored| &stored.signing_key);
         Ok(NotificationSettings {
-            url: url.ok_or_else(|| Problem::at(Code::ValidationFailed, "/url", "a new notification needs a URL"))?,
-            signing_key: match self.signing_key {
-                Some(None) => None,
-                given => seal_or_keep(given.flatten(), stored_key, "/signing_secret")?,
-            },
+            url: seal_or_keep(self.url, stored.map(|stored| &stored.url), "/url")?,
+            signing_key: seal_or_keep(self.signing_key.flatten(), stored_key, "/signing_secret")?,
+            team: self.team,
             format: self.format.or(stored.map(|stored| stored.format)).unwrap_or(MessageFormat::Json),
             kinds: self.kinds.or_else(|| stored.map(|stored| stored.kinds.clone())).unwrap_or_else(|| vec!["*".into()]),
             group: self.group.unwrap_or_else(|| stored.and_then(|stored| stored.group.clone())),
@@ -234,7 +250,8 @@ fn to_body(fleet: &Fleet, notification: &Notification) -> rest::Notification {
         },
         kinds: settings.kinds.clone(),
         group: settings.group.clone(),
-        signed: settings.signing_key.is_some(),
+        team: settings.team.clone(),
+        signing_secret: None,
         lost: fleet.is_notification_lost(notification),
         waiting: fleet.backlog(notification).count(),
         dropped: fleet.outbox().dropped.get(name).copied().unwrap_or(0),

@@ -23,18 +23,19 @@ async fn as_admin(app: &TestApp, method: Method, path: &str) -> TestResponse {
 async fn omitted_fields_stay_and_a_repeated_request_changes_nothing() {
     let app = TestApp::new();
     app.write(Method::PUT, "/groups/prod").json(&json!({"selector": "*"})).send().await.ok(201);
-    let settings = |body: Value| json!([body["format"], body["kinds"], body["group"], body["signed"]]);
-    assert_eq!(settings(put(&app, json!({"url": URL})).await.ok(201)), json!(["json", ["*"], null, false]));
+    let settings =
+        |body: Value| json!([body["format"], body["kinds"], body["group"], body["signing_secret"].is_string()]);
+    assert_eq!(settings(put(&app, json!({"url": URL})).await.ok(201)), json!(["json", ["*"], null, true]));
     let all =
         json!({"url": URL, "signing_secret": SIGNING_SECRET, "format": "slack", "kinds": ["node.*"], "group": "prod"});
     put(&app, all.clone()).await.ok(200);
     let audited = app.memory.view().fleet.audit().last;
     for same in [all, json!({})] {
-        assert_eq!(settings(put(&app, same).await.ok(200)), json!(["slack", ["node.*"], "prod", true]));
+        assert_eq!(settings(put(&app, same).await.ok(200)), json!(["slack", ["node.*"], "prod", false]));
     }
     assert_eq!(app.memory.view().fleet.audit().last, audited);
     let cleared = put(&app, json!({"signing_secret": null, "group": null})).await.ok(200);
-    assert_eq!(settings(cleared), json!(["slack", ["node.*"], null, false]));
+    assert_eq!(settings(cleared), json!(["slack", ["node.*"], null, true]));
 
     assert_eq!(as_admin(&app, Method::DELETE, "/notifications/chat").await.status, 204);
     for (method, suffix) in [(Method::GET, ""), (Method::DELETE, ""), (Method::POST, "/test")] {

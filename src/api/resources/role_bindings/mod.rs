@@ -34,19 +34,26 @@ use crate::http::route::{ADMIN, Route};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "role-bindings",
     text: "Rules that give roles to people who sign in at the identity provider, and to bearers of JWTs.",
-    team_routes: &[],
-    routes: &[routes],
+    team_routes: &[reading_routes],
+    // A binding decides who belongs to which team, and which issuers the nodes call.
+    routes: &[writing_routes],
     parameters: &[PathParameter::NAME],
 };
 
-fn routes() -> Vec<Route> {
+fn reading_routes() -> Vec<Route> {
     vec![
         Route::new(LIST_ROLE_BINDINGS, ADMIN, list).returns(200, "A page of results"),
         Route::new(SHOW_ROLE_BINDING, ADMIN, show).returns(200, "The binding").errors(&[Code::RoleBindingNotFound]),
+    ]
+}
+
+fn writing_routes() -> Vec<Route> {
+    vec![
         Route::write(PUT_ROLE_BINDING, ADMIN, put)
             .description(
-                "A caller gets the highest role of all bindings that match. A binding that everyone at its issuer \
-                 could match is refused. A person gets the role of a new binding at the next sign-in at the latest.",
+                "A caller gets the role and the team of one binding that matches: that with the highest role, then one \
+                 without a team, then the first by name. A binding that everyone at its issuer could match is refused. \
+                 A person gets the role of a new binding at the next sign-in at the latest.",
             )
             .example(json!({
                 "issuer": "https://gitlab.com", "audience": "https://ampora.example.com",
@@ -54,7 +61,7 @@ fn routes() -> Vec<Route> {
             }))
             .returns(200, "The binding was replaced")
             .returns(201, "The binding was created")
-            .errors(&[Code::ValidationFailed]),
+            .errors(&[Code::TeamNotFound, Code::ValidationFailed]),
         Route::write(DELETE_ROLE_BINDING, ADMIN, delete)
             .description("Callers lose the role at once, also in open sessions and event streams.")
             .returns(204, "The binding was deleted")
@@ -107,7 +114,7 @@ async fn delete(
 
 /// Refuses a binding that strangers could match, and one that could never match.
 fn validate(name: Arc<str>, form: NewRoleBinding, provider: Option<&RelyingParty>) -> Result<RoleBinding, Problem> {
-    let NewRoleBinding { audience, claims, issuer, role } = form;
+    let NewRoleBinding { audience, claims, issuer, role, team } = form;
     let issuer = issuer.or_else(|| Some(provider?.issuer.as_str().into()));
     let issuer = issuer.ok_or_else(|| invalid("/issuer", "name an issuer, because `oidc.issuer` is not set"))?;
     check_text("/issuer", &issuer)?;
@@ -128,7 +135,7 @@ fn validate(name: Arc<str>, form: NewRoleBinding, provider: Option<&RelyingParty
     }
     claims.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| check_text("/claims", text))?;
     check_selective(&issuer, claims.keys().map(Arc::as_ref)).map_err(|error| invalid("/claims", error))?;
-    Ok(RoleBinding { name, issuer, audience, claims: claims.into_iter().collect(), role: requested_role(&role)? })
+    Ok(RoleBinding { name, issuer, audience, claims: claims.into_iter().collect(), role: requested_role(&role)?, team })
 }
 
 fn check_text(pointer: &str, text: &str) -> Result<(), Problem> {
@@ -152,5 +159,6 @@ fn describe(binding: &RoleBinding) -> rest::RoleBinding {
         issuer: Arc::clone(&binding.issuer),
         name: Arc::clone(&binding.name),
         role: role_name(binding.role),
+        team: binding.team.clone(),
     }
 }

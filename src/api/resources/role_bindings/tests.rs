@@ -87,6 +87,19 @@ async fn a_job_gets_the_highest_role_of_its_bindings_and_is_no_person() {
 }
 
 #[tokio::test]
+async fn a_job_gets_the_team_of_its_binding() {
+    let (app, issuer) = (TestApp::new(), TestProvider::start());
+    let binding = json!({"issuer": issuer.url, "audience": "fleet", "claims": {"project_id": "7"}, "role": "operator", "team": "pay"});
+    app.put_binding("deploy", &binding).await.problem(404, "team_not_found");
+    app.as_admin(Method::PUT, "/teams/pay").json(&json!({})).send().await.ok(201);
+    app.put_binding("deploy", &binding).await.ok(201);
+    app.as_admin(Method::DELETE, "/teams/pay").send().await.problem(409, "team_in_use");
+    let jwt = issuer.jwt(&job("main"));
+    let put = with_jwt(&app, &jwt, Method::PUT, "/api/v1/groups/edge").json(&json!({"selector": "*"}));
+    assert_eq!(put.send().await.ok(201)["team"], "pay");
+}
+
+#[tokio::test]
 async fn other_jwts_are_refused_and_an_issuer_without_a_binding_is_never_called() {
     let (app, provider) = TestApp::with_provider();
     let (issuer, stranger) = (trust(&app).await, TestProvider::start());

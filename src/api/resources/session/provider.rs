@@ -89,8 +89,8 @@ pub(super) async fn finish(
     let fleet = api.backend.view().fleet;
     let person = describe_person(&fleet, &claims, api.backend.now().wall_time);
     let person = person.ok_or_else(|| refused(api, client, &"no claim can serve as the name of the person"))?;
-    let (role, earlier) = (fleet.role_of(&person), Holder::with_id(api, &person.id));
-    let Some(role) = role else {
+    let (binding, earlier) = (fleet.binding_of(&person), Holder::with_id(api, &person.id));
+    let Some(binding) = binding else {
         log_refusal(api, client, &unbound(&claims));
         let detail = format!("no role binding matches {}; ask an administrator for access", person.name);
         if let Some(holder) = earlier {
@@ -99,7 +99,7 @@ pub(super) async fn finish(
         }
         return Err(Problem::new(Code::Forbidden, detail));
     };
-    let author = Author { holder: Holder::of_person(&person, role), request_id, client };
+    let author = Author { holder: Holder::of_person(&person, binding), request_id, client };
     start_session(api, &author, person, earlier.is_some()).await
 }
 

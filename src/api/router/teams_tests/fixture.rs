@@ -51,7 +51,7 @@ impl Objects {
             Some("rollouts") => self.rollout.as_str(),
             Some("tokens") => self.token.as_str(),
             Some("enrollment-tokens") => self.enrollment_token.as_str(),
-            Some("cluster") => "1",
+            Some("cluster" | "people") => "1",
             _ => "{id}",
         };
         let path = path.replace("{uid}", &self.uid.to_string()).replace("{name}", self.name).replace("{id}", id);
@@ -96,6 +96,8 @@ impl TwoTeams {
         app.add_agent(0xbad, &[("env", "prod"), ("site", MARK)]);
         app.set_group(&format!("{MARK}-of-no-team"), json!({"selector": "*"})).await;
         send(&app, "admin", Method::PUT, &format!("/secrets/{MARK}-of-no-team"), json!({"value": "of no team"})).await;
+        let url = json!({"url": "https://chat.example/hook"});
+        send(&app, "admin", Method::PUT, &format!("/notifications/{MARK}-of-no-team"), url).await;
         let theirs = plant(&app, THEIRS, 0xbad0).await;
         let ours = plant(&app, OURS, 1).await;
         app.set_flow(board());
@@ -125,6 +127,11 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     report(app, uid, name);
     let put = async |path: &str, body| send(app, name, Method::PUT, path, body).await;
     let post = async |path: &str, body| send(app, name, Method::POST, path, body).await;
+    put(&format!("/notifications/{name}"), json!({"url": "https://chat.example/hook"})).await;
+    let binding = json!({
+        "issuer": "https://ci.example", "audience": name, "claims": {"project_id": name}, "role": "viewer", "team": name,
+    });
+    send(app, "admin", Method::PUT, &format!("/role-bindings/{name}"), binding).await;
     for secret in [name, "level"] {
         put(&format!("/secrets/{secret}"), json!({"value": format!("the value of {name}")})).await;
     }

@@ -1,10 +1,11 @@
-//! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, and pruning.
+//! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
 
-use ampora_raft::records::Role;
+use ampora_raft::proposal::NoteLosses;
+use ampora_raft::records::{GroupLoss, Role};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::fixture::{OURS, SHARED, THEIRS, TwoTeams, send};
+use super::fixture::{MARK, OURS, SHARED, THEIRS, TwoTeams, send};
 use crate::http::backend::Backend;
 use crate::http::settings::Settings;
 use crate::testing::TestApp;
@@ -100,4 +101,50 @@ async fn a_team_sees_in_its_audit_what_an_administrator_did_to_its_objects() {
     send(&app, "admin", Method::PUT, &format!("/groups/{OURS}"), json!({"priority": 5})).await;
     let newest = &read(&app, OURS, "/audit").await["items"][0];
     assert_eq!((&newest["actor"], &newest["action"]), (&json!("admin"), &json!("group.put")));
+}
+
+#[tokio::test]
+async fn the_notification_of_a_team_gets_only_its_events() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let loss = |team: Option<&str>| {
+        (team.unwrap_or("").into(), Some(GroupLoss { team: team.map(Into::into), ..GroupLoss::default() }))
+    };
+    app.apply(NoteLosses { groups: [Some(OURS), Some(THEIRS), None].map(loss).into() }.into());
+    let fleet = app.memory.view().fleet;
+    let backlog = |name: &str| -> Vec<_> {
+        let notices = fleet.backlog(fleet.notification(name).unwrap());
+        notices.map(|notice| (notice.kind.as_str(), notice.group.as_deref())).collect()
+    };
+    let (ours, all) = (backlog(OURS), backlog(&format!("{MARK}-of-no-team")));
+    assert!(ours.contains(&("rollout.started", Some(OURS))) && ours.contains(&("data_loss", Some(OURS))), "{ours:?}");
+    assert!(ours.iter().all(|(_, group)| *group == Some(OURS)), "{ours:?}");
+    assert_eq!(all.len(), 2 * ours.len() + 1);
+
+    let put = |token: &str, body| {
+        app.request(Method::PUT, &format!("/api/v1/notifications/{OURS}")).role(token).json(&body).send()
+    };
+    for token in [OURS, "admin"] {
+        put(token, json!({"group": THEIRS})).await.problem(404, "group_not_found");
+        put(token, json!({"team": THEIRS})).await.problem(422, "validation_failed");
+        assert_eq!(put(token, json!({"group": OURS})).await.ok(200)["team"], OURS);
+    }
+}
+
+#[tokio::test]
+async fn a_team_does_not_see_the_audit_of_a_deleted_team_with_its_name() {
+    let app = TestApp::new();
+    send(&app, "admin", Method::PUT, "/teams/pay", json!({"description": MARK})).await;
+    assert_eq!(app.as_admin(Method::DELETE, "/teams/pay").send().await.status, 204);
+    send(&app, "admin", Method::PUT, "/teams/pay", json!({})).await;
+    let token =
+        send(&app, "admin", Method::POST, "/tokens", json!({"name": "p", "role": "admin", "team": "pay"})).await;
+    let records = read(&app, token["token"].as_str().unwrap().trim_start_matches("amp_"), "/audit").await;
+    assert!(records["items"].as_array().unwrap().len() == 2 && !records.to_string().contains(MARK), "{records}");
+}
+
+#[tokio::test]
+async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let path = format!("/flow?filter=group%3D{OURS}&since=24h");
+    assert_ne!(read(&app, "admin", &path).await["series"], read(&app, OURS, &path).await["series"]);
 }

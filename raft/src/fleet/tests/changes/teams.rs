@@ -27,6 +27,7 @@ fn admin_token(id: &str, team: Option<&str>) -> Proposal {
         expires_at: None,
         expires_at_wall: None,
         created_by: None,
+        owner: None,
     };
     CreateToken { token }.into()
 }
@@ -216,4 +217,29 @@ fn only_an_empty_team_can_be_deleted() {
     log.change(delete_group("pay")).unwrap();
     assert_eq!(delete(&mut log), Ok(()));
     assert_eq!(log.as_team("pay", Edit::PauseAll), Err(Rejection::UnknownTeam("pay".into())));
+    let again = log.outcome(PutTeam { name: "pay".into(), description: None }.into()).check();
+    assert_eq!(again, Err(Rejection::TeamRemains("pay".into())), "a new team would see the rollout of the old one");
+}
+
+#[test]
+fn an_agent_has_foreign_files_until_it_runs_a_release_of_its_new_team() {
+    let mut log = Log::with_teams();
+    assert!(!log.agent(1).course.has_foreign_files);
+    log.change(move_to(1, "web")).unwrap();
+    log.update(1, AgentUpdate { description: Some(Arc::new(web_description())), ..AgentUpdate::default() });
+    assert!(log.agent(1).course.has_foreign_files);
+    log.follow_offer(1);
+    assert!(!log.agent(1).course.has_foreign_files);
+}
+
+#[test]
+fn a_group_inherits_no_quarantine_from_a_group_of_another_team() {
+    let mut log = Log::with_teams();
+    log.as_team("web", Edit::PutGroup(PutGroup { pace: Some(Pace::SlowStart), ..own_group("web", 3) })).unwrap();
+    let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 1 };
+    assert!(log.step(open) && log.step(Step::Stop { gate: Gate::Failed, agents: 1 }));
+    log.as_team("web", delete_group("web")).unwrap();
+    assert_eq!(log.fleet.quarantines("web").len(), 1);
+    log.as_team("pay", Edit::PutGroup(own_group("web", 3))).unwrap();
+    assert!(log.fleet.quarantines("web").is_empty());
 }

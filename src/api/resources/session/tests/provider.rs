@@ -46,6 +46,26 @@ async fn an_open_session_follows_the_bindings_and_the_audit_names_the_person() {
 }
 
 #[tokio::test]
+async fn a_person_with_a_team_sees_only_that_team() {
+    let (app, provider) = app().await;
+    app.as_admin(Method::PUT, "/teams/pay").json(&json!({})).send().await.ok(201);
+    app.set_group("base", json!({"selector": "*"})).await;
+    app.put_binding("ops", &json!({"claims": {"groups": "ops"}, "role": "admin", "team": "pay"})).await.ok(200);
+    let cookie = cookie_from(&sign_in_as(&app, &provider, &ada()).await);
+    let call = |method, path: &str| browser_request(&app, &cookie, method, &format!("/api/v1{path}"));
+    assert_eq!(call(Method::GET, "/session").send().await.ok(200)["team"], "pay");
+    call(Method::GET, "/groups/base").send().await.problem(404, "group_not_found");
+    assert_eq!(call(Method::PUT, "/groups/edge").json(&json!({"selector": "*"})).send().await.ok(201)["team"], "pay");
+    let newest = call(Method::GET, "/audit").send().await.ok(200)["items"][0].take();
+    assert_eq!([&newest["actor"], &newest["action"]], ["ada@example.com", "group.put"]);
+    let wider = json!({"claims": {"groups": "ops"}, "role": "admin"});
+    call(Method::PUT, "/role-bindings/ops").json(&wider).send().await.problem(403, "forbidden");
+    call(Method::POST, "/session/links").send().await.ok(201);
+    assert_eq!(call(Method::DELETE, "/session").send().await.status, 204);
+    assert!(!is_signed_in(&app, &cookie).await);
+}
+
+#[tokio::test]
 async fn without_a_binding_there_is_no_access_and_earlier_sessions_end() {
     let (app, provider) = app().await;
     sign_in_as(&app, &provider, &json!({"groups": ["chess"], "realm": "read"})).await.problem(403, "forbidden");
