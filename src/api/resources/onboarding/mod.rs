@@ -21,6 +21,9 @@ use crate::http::route::{Route, VIEWER};
 const LOOPBACK_NOTE: &str =
     "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
 
+const NO_TEAM_NOTE: &str = "With opamp.auth: open, a new agent has no team. You see it once an administrator of the \
+                            cluster has set its label ampora.team.";
+
 pub(super) const RESOURCE: Resource = Resource {
     tag: "onboarding",
     text: "Instructions for connecting agents.",
@@ -67,6 +70,7 @@ async fn show(
         OnboardingStep { text, title: title.to_owned() }
     });
     let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    let team_note = (!needs_token && api.team().is_some()).then_some(NO_TEAM_NOTE);
     Ok(Json(Onboarding {
         about: texts::about(kind).to_owned(),
         at: rfc3339(api.backend.now().wall_time),
@@ -74,7 +78,7 @@ async fn show(
         endpoint,
         needs_token,
         token_ttl_seconds: texts::token_ttl_seconds(kind),
-        note: is_loopback.then(|| LOOPBACK_NOTE.to_owned()),
+        note: team_note.or(is_loopback.then_some(LOOPBACK_NOTE)).map(str::to_owned),
     }))
 }
 

@@ -1,7 +1,9 @@
 //! `ampora agents debug`: gives one host a temporary part, by default one that switches on debug logs.
 
+use std::sync::Arc;
+
 use ampora_rest::agents::SHOW_AGENT;
-use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION};
+use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
 use ampora_rest::groups::{PUT_GROUP, Part, PutGroup, SHOW_GROUP};
 use ampora_rest::problem::Code;
 use clap::Args;
@@ -17,7 +19,7 @@ use crate::client::problem::Refusal;
 use crate::client::times::parse_seconds;
 use crate::client::{ClientError, CommandContext};
 
-/// The configuration that the command creates, unless it exists.
+/// The configuration that the command creates, unless it exists. Each team has its own, whose name ends with the team.
 const DEFAULT_PART: &str = "debug-logs";
 const DEFAULT_FILE: &str = "service:\n  telemetry:\n    logs:\n      level: debug\n";
 
@@ -46,7 +48,10 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
         agent.group.ok_or_else(|| CliError::Failed(format!("{name} is in no group, so it has no configuration")))?;
     let group = client.call(SHOW_GROUP.at([&*group])).await?.body;
     let selector = Some(format!("name=\"{}\"", agent.name.replace('\\', "\\\\").replace('"', "\\\"")));
-    let part = Part { name: args.part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
+    let is_default = args.part == DEFAULT_PART;
+    let team = group.team.filter(|_| is_default);
+    let part = team.as_ref().map_or(args.part, |team| format!("{DEFAULT_PART}.{team}"));
+    let part = Part { name: part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
     let mut parts = group.parts;
     let text = if args.end {
         let is_meant = |it: &Part| it.until.is_some() && (&it.name, &it.selector) == (&part.name, &part.selector);
@@ -54,8 +59,8 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
         parts.remove(position.ok_or_else(|| CliError::Failed(format!("{name} has no temporary part {}", part.name)))?);
         format!("{name} loses {}", part.name)
     } else {
-        if part.name == DEFAULT_PART {
-            create_default_part(context).await?;
+        if is_default {
+            create_default_part(context, &part.name, team).await?;
         }
         let text = format!("{name} gets {} until {}", part.name, part.until.as_deref().unwrap_or_default());
         parts = with_parts(parts, vec![part]);
@@ -69,10 +74,11 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     context.show(&reply, Renderers { text: |_, _| String::new(), names: |group| vec![group.name.to_string()] })
 }
 
-async fn create_default_part(context: &CommandContext) -> Result<(), ClientError> {
-    match context.client.call(SHOW_CONFIGURATION.at([DEFAULT_PART])).await {
+async fn create_default_part(context: &CommandContext, name: &str, team: Option<Arc<str>>) -> Result<(), ClientError> {
+    match context.client.call(SHOW_CONFIGURATION.at([name])).await {
         Err(ClientError::Refused(Refusal { problem, .. })) if problem.is(Code::ConfigurationNotFound) => {
-            let call = CREATE_VERSION.at([DEFAULT_PART]).raw_body("text/yaml", DEFAULT_FILE.into());
+            let query = UploadQuery { allow_empty: None, comment: None, team };
+            let call = CREATE_VERSION.at([name]).query(&query).raw_body("text/yaml", DEFAULT_FILE.into());
             context.client.call(call).await.map(drop)
         }
         found => found.map(drop),
