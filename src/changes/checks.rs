@@ -14,10 +14,10 @@ use crate::files::run_collector_checks;
 use crate::groups::group_version;
 use crate::render::Renderer;
 use crate::settings::escalate_for_users;
-use crate::{ChangeContext, ChangeError, ChangeRequest, OnMissing, components};
+use crate::{ChangeContext, ChangeError, OnMissing, RequestedChange, components};
 
 /// Checks the affected agents against `max_affected`, for the whole change and for each group.
-pub(crate) fn check_limits(request: &ChangeRequest, impact: &Impact) -> Result<(), ChangeError> {
+pub(crate) fn check_limits(request: &RequestedChange, impact: &Impact) -> Result<(), ChangeError> {
     let check = |agents: usize, max_affected: Option<usize>| match max_affected {
         Some(max) if agents > max => Err(ChangeError::TooManyAffected { agents, max }),
         Some(_) | None => Ok(()),
@@ -85,7 +85,7 @@ impl<'a> StageMatches<'a> {
 pub(crate) async fn check_files(
     context: &ChangeContext<'_>,
     renderer: &mut Renderer<'_>,
-    request: &ChangeRequest,
+    request: &RequestedChange,
     comparison: &Comparison<'_>,
     impact: &Impact,
 ) -> Result<Vec<String>, ChangeError> {

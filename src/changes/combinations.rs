@@ -20,7 +20,7 @@ use ampora_view::redact;
 use crate::effect::Comparison;
 use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
 use crate::render::Renderer;
-use crate::{ChangeError, ChangeRequest, secrets};
+use crate::{ChangeError, RequestedChange, secrets};
 
 /// The maximum number of notes about one group.
 const NOTES_MAX: usize = 5;
@@ -44,7 +44,7 @@ struct Check<'a, 'r> {
 /// revert. Returns notes.
 pub(crate) async fn check(
     renderer: &mut Renderer<'_>,
-    request: &ChangeRequest,
+    request: &RequestedChange,
     comparison: &Comparison<'_>,
 ) -> Result<Vec<String>, ChangeError> {
     let (after, mut notes) = (comparison.after, Vec::new());

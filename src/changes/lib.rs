@@ -1,7 +1,7 @@
 //! Decides what a request does to the fleet, before anything is proposed.
 //!
 //! A *change* is a request that can alter what agents run, or which group they are in. This crate converts every such
-//! request to a [`ChangeRequest`], and [`ChangeContext::plan`] then renders its files, tries it on a copy of the fleet,
+//! request to a [`RequestedChange`], and [`ChangeContext::plan`] then renders its files, tries it on a copy of the fleet,
 //! computes its effect and checks it. The crate knows nothing of HTTP and proposes nothing.
 
 pub mod apply;
@@ -34,4 +34,4 @@ pub mod versions;
 pub use self::context::{Bodies, ChangeContext};
 pub use self::error::ChangeError;
 pub use self::planning::Planned;
-pub use self::request::{ChangeRequest, OnMissing, Safeguards};
+pub use self::request::{OnMissing, RequestedChange, Safeguards};

@@ -14,7 +14,7 @@ use ampora_time::WallTime;
 use crate::groups::group_version;
 use crate::names::{parse_group_selector, validate_name};
 use crate::versions::find_configuration;
-use crate::{ChangeError, ChangeRequest};
+use crate::{ChangeError, RequestedChange};
 
 /// The parts that a request gives to a group, before their files are read.
 #[derive(Clone, Debug, Default)]
@@ -113,7 +113,7 @@ pub fn parts_body(group: &Group) -> Vec<rest::Part> {
 pub fn move_to_newest(
     fleet: &Fleet,
     name: &str,
-    request: &mut ChangeRequest,
+    request: &mut RequestedChange,
 ) -> Result<(u32, Vec<String>), ChangeError> {
     let (newest, mut notes) = (find_configuration(fleet, name)?.newest, Vec::new());
     for group in fleet.groups(None) {

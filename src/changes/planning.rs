@@ -16,7 +16,7 @@ use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, ChangeRequest, combinations, content, hidden, quarantines, secrets};
+use crate::{ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, secrets};
 
 /// A change that has passed all checks.
 pub struct Planned {
@@ -47,7 +47,7 @@ impl ChangeContext<'_> {
     ///
     /// # Errors
     /// Fails if the fleet would reject the change, or if the change does not pass a check.
-    pub async fn plan(&self, view: &View, mut request: ChangeRequest) -> Result<Planned, ChangeError> {
+    pub async fn plan(&self, view: &View, mut request: RequestedChange) -> Result<Planned, ChangeError> {
         request.change.basis = request.needs_basis().then_some(view.applied_index);
         let (staged, with_versions) = self.add_versions(view, &request)?;
         let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
@@ -72,7 +72,7 @@ impl ChangeContext<'_> {
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
         content::describe(self.bodies, &comparison, &impact, &request.new_files, hides_values, &mut effect).await;
-        let ChangeRequest { change, new_files, .. } = request;
+        let RequestedChange { change, new_files, .. } = request;
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {
@@ -82,7 +82,7 @@ impl ChangeContext<'_> {
     }
 
     /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
-    fn add_versions(&self, view: &View, request: &ChangeRequest) -> Result<(View, View), ChangeError> {
+    fn add_versions(&self, view: &View, request: &RequestedChange) -> Result<(View, View), ChangeError> {
         let mut staged = view.clone();
         for (hash, files) in &request.new_files {
             self.stage(&mut staged, *hash, files)?;

@@ -15,7 +15,7 @@ use ampora_view::redact;
 use crate::groups::group_version;
 use crate::members::{OverlapCounts, is_outdated};
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, ChangeRequest};
+use crate::{ChangeContext, ChangeError, RequestedChange};
 
 /// The fleet before and after a proposed change.
 pub struct FleetComparison {
@@ -61,7 +61,7 @@ impl FleetComparison {
         let is_change = edit.is_some();
         let (after, effect) = match edit {
             Some(put) => {
-                let planned = context.plan(view, ChangeRequest::from(Edit::PutGroup(put))).await?;
+                let planned = context.plan(view, RequestedChange::from(Edit::PutGroup(put))).await?;
                 (planned.after.fleet, planned.effect)
             }
             None if view.fleet.group(&name).is_some() => (view.fleet.clone(), Effect::default()),

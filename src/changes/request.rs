@@ -16,7 +16,7 @@ use crate::parts::DeclaredParts;
 
 /// A requested change.
 #[derive(Clone, Debug, Default)]
-pub struct ChangeRequest {
+pub struct RequestedChange {
     /// The change, without renderings, arrivals and basis.
     pub change: Change,
     /// The files of the versions that it creates, unless they are stored already.
@@ -59,7 +59,7 @@ impl OnMissing {
     }
 }
 
-impl ChangeRequest {
+impl RequestedChange {
     /// Creates a request for some edits, with the limit, the emergency and the replaced rollouts of `query`.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl ChangeRequest {
     }
 }
 
-impl From<Edit> for ChangeRequest {
+impl From<Edit> for RequestedChange {
     fn from(edit: Edit) -> Self {
         Self { change: edit.into(), ..Self::default() }
     }

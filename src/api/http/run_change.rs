@@ -1,7 +1,7 @@
 //! Runs a change: plans it, and proposes it unless the request is a dry run.
 
 use ampora_changes::versions::{is_stored, staging_proposals};
-use ampora_changes::{ChangeContext, ChangeRequest, Planned};
+use ampora_changes::{ChangeContext, Planned, RequestedChange};
 use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Changed, Rejection};
@@ -25,7 +25,7 @@ pub(crate) trait Plannable: Sync {
     /// The part of the answer that only planning knows.
     type Report: Send;
 
-    /// See [`ChangeRequest::needs_basis`].
+    /// See [`RequestedChange::needs_basis`].
     fn needs_basis(&self) -> bool {
         true
     }
@@ -38,11 +38,11 @@ pub(crate) trait Plannable: Sync {
     ) -> impl Future<Output = Result<(Planned, Self::Report), Problem>> + Send;
 }
 
-impl Plannable for ChangeRequest {
+impl Plannable for RequestedChange {
     type Report = ();
 
     fn needs_basis(&self) -> bool {
-        ChangeRequest::needs_basis(self)
+        RequestedChange::needs_basis(self)
     }
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ()), Problem> {

@@ -13,7 +13,7 @@ use ampora_rest::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_rest::changes::ChangeQuery;
 
 pub use self::prune::prune_configurations;
-use crate::{ChangeContext, ChangeError, ChangeRequest, Planned, hidden};
+use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
 
 /// A declared state while it is compared with the fleet.
 struct Planner<'a> {
@@ -22,7 +22,7 @@ struct Planner<'a> {
     /// A copy of the fleet with the new versions so far.
     with_versions: View,
     /// The change so far.
-    request: ChangeRequest,
+    request: RequestedChange,
     /// Its description.
     result: ApplyResult,
     /// The configurations that declared groups merge with others, so that they need not be complete.
@@ -48,7 +48,7 @@ pub async fn plan(
         context,
         before: view,
         with_versions: view.clone(),
-        request: ChangeRequest::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
+        request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
         result: ApplyResult::default(),
         merged: merged_configurations(&declared),
         added: Vec::new(),

@@ -13,7 +13,7 @@ use ampora_secrets::Vault;
 use ampora_view::redact::REPLACEMENT;
 
 use crate::groups::normalize_addresses;
-use crate::{ChangeContext, ChangeError, ChangeRequest, Planned};
+use crate::{ChangeContext, ChangeError, Planned, RequestedChange};
 
 /// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
 const VALUE_BYTES_MIN: usize = 8;
@@ -65,7 +65,7 @@ impl SecretRequest {
         context: &ChangeContext<'_>,
         fleet: &Fleet,
         vault: &Vault,
-    ) -> Result<ChangeRequest, ChangeError> {
+    ) -> Result<RequestedChange, ChangeError> {
         let (name, rest::PutSecret { value, hosts, revoke_old, team }) = (&self.name, &self.body);
         let team = team.as_ref().or(fleet.scope());
         let (stored, contents) =
@@ -95,7 +95,7 @@ impl SecretRequest {
             hosts: hosts.clone(),
             revokes_old: *revoke_old,
         };
-        ChangeRequest::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
+        RequestedChange::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
     }
 }
 

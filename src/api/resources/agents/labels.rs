@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_changes::ChangeRequest;
+use ampora_changes::RequestedChange;
 use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
@@ -64,7 +64,7 @@ async fn set_labels(
     }
     let edit = Edit::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
     let query = ChangeQuery { dry_run: query.dry_run, max_affected: query.max_affected, ..ChangeQuery::default() };
-    let request = ChangeRequest::new(vec![edit], &query)?;
+    let request = RequestedChange::new(vec![edit], &query)?;
     Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
         Ran::Tried(planned, ()) => Agent {
             dry_run: Some(true),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_changes::parts::move_to_newest;
 use ampora_changes::versions::find_configuration;
-use ampora_changes::{ChangeContext, ChangeRequest, OnMissing, Planned};
+use ampora_changes::{ChangeContext, OnMissing, Planned, RequestedChange};
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::{MovedGroups, NewestRollout, ROLL_OUT_CONFIGURATION};
 use axum::Json;
@@ -45,7 +45,7 @@ pub(super) fn route() -> Route {
 /// A request without edits, and the configuration whose groups it gets.
 struct ToNewest {
     name: String,
-    request: ChangeRequest,
+    request: RequestedChange,
 }
 
 impl Plannable for ToNewest {
@@ -69,7 +69,7 @@ async fn roll_out(
     write: WriteRequest,
 ) -> Result<Json<MovedGroups>, Problem> {
     let NewestRollout { allow_missing, expected_drop } = write.json()?;
-    let mut request = ChangeRequest::new(Vec::new(), &query)?.expecting(expected_drop)?;
+    let mut request = RequestedChange::new(Vec::new(), &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = OnMissing::of(allow_missing);
     let (change, dry_run) = (ToNewest { name, request }, query.is_dry_run());
     let (effect, report) = match run_change(&api, &write, &change, dry_run).await? {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
-use ampora_changes::{ChangeRequest, OnMissing};
+use ampora_changes::{OnMissing, RequestedChange};
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::{Assign, Edit};
 use ampora_raft::records::Group;
@@ -38,7 +38,7 @@ pub(super) async fn put(
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
-    let mut request = ChangeRequest::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
+    let mut request = RequestedChange::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
@@ -53,7 +53,7 @@ pub(super) async fn delete(
 ) -> Result<Response, Problem> {
     let name: Arc<str> = name.into();
     let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
-    let request = ChangeRequest::new(vec![edit], &query)?;
+    let request = RequestedChange::new(vec![edit], &query)?;
     Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
         Ran::Tried(planned, ()) => {
             let would_change = planned.would_change();
@@ -72,7 +72,7 @@ pub(super) async fn lift(
 ) -> Result<Response, Problem> {
     let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
     let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
-    let request = ChangeRequest::new(vec![edit], &query)?.expecting(expected_drop)?;
+    let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
 }
 
@@ -86,7 +86,7 @@ pub(super) async fn revert(
     let to = to.map(|text| parse_target(&api, &name, &text)).transpose()?;
     let edit = Edit::Revert { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
     let query = ChangeQuery { dry_run, max_affected, ..ChangeQuery::default() };
-    let request = ChangeRequest::new(vec![edit], &query)?;
+    let request = RequestedChange::new(vec![edit], &query)?;
     group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
 }
 

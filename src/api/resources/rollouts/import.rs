@@ -11,7 +11,7 @@ use ampora_changes::members::visit_members;
 use ampora_changes::names::{parse_selector, validate_name};
 use ampora_changes::rollouts::plan::to_edit;
 use ampora_changes::versions::{file_metadata, hash_files, is_stored, synopsis};
-use ampora_changes::{ChangeContext, ChangeRequest, OnMissing, Planned};
+use ampora_changes::{ChangeContext, OnMissing, Planned, RequestedChange};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
@@ -141,7 +141,7 @@ impl Plannable for Import {
             let detail = "the group's plan has `require_data`, so only a local operator can declare a drop";
             return Err(Problem::at(Code::RegionForbidden, "/expected_drop", detail));
         }
-        let mut request = ChangeRequest::new(Vec::new(), &self.query)?.expecting(self.expected_drop)?;
+        let mut request = RequestedChange::new(Vec::new(), &self.query)?.expecting(self.expected_drop)?;
         request.change.cluster = Some(Arc::clone(&self.invited.name));
         request.safeguards.on_missing = OnMissing::Refuse;
         let number = if let Some((version, files)) = &self.new_version {

@@ -1,7 +1,7 @@
 //! `POST /rollouts`: starts or previews a rollout.
 
 use ampora_changes::rollouts::{plan, preview};
-use ampora_changes::{ChangeRequest, OnMissing};
+use ampora_changes::{OnMissing, RequestedChange};
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::Edit;
 use ampora_rest::changes::ChangeQuery;
@@ -29,7 +29,7 @@ pub(super) async fn start(
     let form: NewRollout = write.json()?;
     let query = query.with_max_affected(form.max_affected).with_plan_overrides(form.now.clone(), form.replaces.clone());
     let start = plan::to_edit(&form, api.backend.now().wall_time)?;
-    let mut request = ChangeRequest::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
+    let mut request = RequestedChange::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, form, query, &write).await;
     }

@@ -1,6 +1,6 @@
 //! The requests that steer rollouts. Only a rollback has an effect to compute; the others are proposed directly.
 
-use ampora_changes::ChangeRequest;
+use ampora_changes::RequestedChange;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::proposal::{Change, Edit, RolloutCommand};
 use ampora_rest::rollouts::{AdvanceQuery, RollbackQuery, Rollout, RolloutList};
@@ -49,7 +49,8 @@ pub(super) async fn rollback(
     write: WriteRequest,
 ) -> Result<Json<Rollout>, Problem> {
     let id = parse_id(&id)?;
-    let request = ChangeRequest { change: change(&write, id, RolloutCommand::RollBack), ..ChangeRequest::default() };
+    let request =
+        RequestedChange { change: change(&write, id, RolloutCommand::RollBack), ..RequestedChange::default() };
     let (body, effect) = match run_change(&api, &write, &request, query.dry_run == Some(true)).await? {
         Ran::Tried(planned, ()) => (body_in(&api, &planned.after, id)?, planned.effect),
         Ran::Made(made) => (current_body(&api, id)?, made.effect),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ampora_base::timestamp::rfc3339;
 use ampora_changes::names::validate_name;
 use ampora_changes::secrets::SecretRequest;
-use ampora_changes::{ChangeContext, ChangeRequest, Planned};
+use ampora_changes::{ChangeContext, Planned, RequestedChange};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::Edit;
@@ -145,7 +145,7 @@ async fn delete(
     QueryParams(SecretQuery { team }): QueryParams<SecretQuery>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    run_change(&api, &write, &ChangeRequest::from(Edit::DeleteSecret { name: name.into(), team }), false).await?;
+    run_change(&api, &write, &RequestedChange::from(Edit::DeleteSecret { name: name.into(), team }), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,6 +1,6 @@
 //! Tests how secrets meet open rollouts, quarantines, and the rollouts of other clusters.
 
-use ampora_changes::{ChangeError, ChangeRequest};
+use ampora_changes::{ChangeError, RequestedChange};
 use ampora_raft::proposal::{Assign, ChangeRegion, Edit, Origin, PutGroup, RegionStep, Start};
 use ampora_raft::records::{Gate, Grant, Invitation, Role};
 use ampora_time::DeadlineTime;
@@ -106,7 +106,7 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
         app.upload_version("us.edge", &format!("# us\n{}", EXPORTER.replace("secret.key", secret))).await;
         let (assign, start) = (Assign::version("us.edge", None), Some(Start::default()));
         let start = PutGroup { name: "prod".into(), assign, start, ..PutGroup::default() };
-        let mut request = ChangeRequest::from(Edit::PutGroup(start));
+        let mut request = RequestedChange::from(Edit::PutGroup(start));
         request.change.cluster = cluster.map(Into::into);
         let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
         app.api.change_context_for(origin, Role::Operator).plan(&app.memory.view(), request).await.map(drop)
