@@ -44,6 +44,10 @@ number! {
     /// Identifies a rollout. Later rollouts have higher ids.
     RolloutId
 }
+number! {
+    /// Identifies a change request. Later requests have higher ids.
+    ChangeRequestId
+}
 
 /// The [keyed](crate::records::HashKey) hash of the files of a version. Agents report it back as `config_hash`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

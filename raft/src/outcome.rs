@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
-use crate::records::{Dispatch, EnrollmentToken, Group, Session, Token, Version};
+pub use crate::fleet::approval::ApprovalRejection;
+use crate::ids::{ChangeRequestId, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
+use crate::records::{Dispatch, Ending, EnrollmentToken, Group, Session, Token, Version};
 
 /// The result of a proposal that takes effect. Each such type corresponds to one variant of [`Outcome`].
 pub trait Output: Sized {
@@ -138,6 +139,10 @@ outcomes! {
         /// The last term in which the transfer may be carried out.
         term: u64,
     },
+    /// The change waits in this request.
+    Requested(ChangeRequestId),
+    /// The change request has ended in this way.
+    Decided(Ending),
 }
 
 impl Output for () {
@@ -222,6 +227,8 @@ pub enum EnrollmentRefusal {
     TokenLimit,
     /// The cluster has reached its limit of agents.
     AgentLimit,
+    /// The labels of the token would move or alter a known agent of a group that demands approval.
+    NeedsApproval,
 }
 
 /// Why an entry was rejected. Each reason maps to one stable error code of the REST API.
@@ -472,6 +479,9 @@ pub enum Rejection {
     /// A new team would inherit the records of a deleted one.
     #[error("the cluster still keeps rollouts or dispatches of a deleted team {0}: choose another name")]
     TeamRemains(Arc<str>),
+    /// The proposal breaks a rule of approval.
+    #[error(transparent)]
+    Approval(#[from] ApprovalRejection),
 }
 
 /// Why a change to the link to another cluster was rejected.

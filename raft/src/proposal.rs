@@ -17,6 +17,7 @@ pub(crate) use wrapped::deserialize_inner;
 pub use crate::fleet::agents::node_batch::SessionOp;
 pub use crate::fleet::agents::note_read::RawBody;
 pub use crate::fleet::agents::note_silence::SilenceNote;
+pub use crate::fleet::approval::decide_request::Answer;
 pub use crate::fleet::backups::note_snapshot::SnapshotStep;
 pub use crate::fleet::changes::{
     Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
@@ -232,6 +233,8 @@ proposals! {
     NoteAttempt(NoteAttempt) in notifications::note_attempt,
     DropNotices(DropNotices) in notifications::drop_notices,
     NoteLosses(NoteLosses) in notifications::note_losses,
+    RequestChange(Box<RequestChange>) in approval::request_change,
+    DecideRequest(DecideRequest) in approval::decide_request,
 }
 
 impl Proposal {

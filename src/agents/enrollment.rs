@@ -230,6 +230,7 @@ pub fn error_reply(
         EnrollmentRefusal::Foreign => "this instance uid belongs to another enrollment token",
         EnrollmentRefusal::Expired => "the enrollment token has expired: it takes no new agents",
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
+        EnrollmentRefusal::NeedsApproval => "the enrollment token would change labels of this agent that need approval",
     };
     denial_reply(source, uid, text)
 }

@@ -15,10 +15,10 @@ use ampora_collector::{bridge, parts, variables};
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
-use ampora_raft::records::{ConfigKind, Part, Release, TemporaryPart};
+use ampora_raft::records::{Approval, ConfigKind, Part, Release, TemporaryPart};
 use ampora_rest::changes::{Effect, GroupDiff};
 use ampora_rest::configurations::DiffOmission;
-use ampora_rollouts::impact::{AgentImpact, Impact, PartSet, Switch};
+use ampora_rollouts::impact::{AgentImpact, PartSet, Switch};
 use ampora_view::redact;
 
 use crate::diff::{DiffLimits, compare};
@@ -42,23 +42,33 @@ const REPORTS_MAX: usize = 8;
 /// The timeout for reading one of them, which may be on another node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The data that a change sends to addresses which its agents do not have.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    /// The agents that get a new address, connected or not.
+    pub(crate) agents: usize,
+    /// The number of such agents for each address, and the signals that they send there.
+    pub(crate) by_address: BTreeMap<String, (usize, BTreeSet<&'static str>)>,
+}
+
 /// Fills `destinations`, `diffs` and `deleted_collectors` of `effect`, and adds a note for whatever cannot be read or
-/// exceeds a limit.
+/// exceeds a limit. `switches` has the number of agents that make each switch. Returns who sends what to a new address.
 ///
 /// `new_files` holds the versions that are not stored yet. No diff shows the value of a variable. With `hides_values`,
 /// the result does not even depend on such a value, or on a secret in the files.
 pub(crate) async fn describe(
     bodies: &dyn Bodies,
     comparison: &Comparison<'_>,
-    impact: &Impact,
+    switches: &BTreeMap<Switch, usize>,
     new_files: &BTreeMap<ConfigHash, Files>,
     hides_values: bool,
     effect: &mut Effect,
-) {
-    // If a limit is reached, the switches of the most agents have been described.
-    let mut switches: Vec<_> = impact.switches.iter().collect();
-    switches.sort_by_key(|(_, agents)| Reverse(**agents));
-    let switches: Vec<_> = switches.into_iter().map(|(switch, _)| switch).collect();
+) -> Additions {
+    // If a limit is reached, the switches of protected groups and of the most agents have been described.
+    let is_protected = |name| comparison.before.group(name).is_some_and(|it| it.approval != Approval::None);
+    let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
+    counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
+    let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
     let mut reader = Reader {
         bodies,
         fleets: [comparison.before, comparison.after],
@@ -70,7 +80,8 @@ pub(crate) async fn describe(
         diff_limits: DIFF_LIMITS,
         notes: BTreeSet::new(),
     };
-    let [mut added, removed] = reader.compare_destinations(&switches).await;
+    let (additions, removed) = reader.compare_destinations(&counted).await;
+    let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
     let mut temporary_diffs = Vec::new();
     for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
         for temporary in comparison.new_temporary_parts(group) {
@@ -88,6 +99,7 @@ pub(crate) async fn describe(
     let omitted = reader.notes.len().saturating_sub(NOTES_MAX);
     effect.notes.extend(reader.notes.into_iter().take(NOTES_MAX));
     effect.notes.extend((omitted > 0).then(|| format!("further notes are left out: {omitted}")));
+    additions
 }
 
 /// Reads the releases of one change, each once, and notes what it cannot read.
@@ -162,9 +174,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the addresses to which some agents start sending data, and those to which some stop.
-    async fn compare_destinations(&mut self, switches: &[&Switch]) -> [BTreeSet<String>; 2] {
-        let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());
-        for &&Switch { from, to, parts, .. } in switches {
+    async fn compare_destinations(&mut self, switches: &[(&Switch, usize)]) -> (Additions, BTreeSet<String>) {
+        let (mut added, mut removed) = (Additions::default(), BTreeSet::new());
+        for &(&Switch { from, to, parts, .. }, agents) in switches {
             let (Some(new), Some(release)) = (self.destinations_of(to, parts[1]).await, self.release(to)) else {
                 continue;
             };
@@ -173,14 +185,19 @@ impl<'a> Reader<'a> {
                 Some(from) => self.destinations_of(from, parts[0]).await.unwrap_or_default(),
                 None => Arc::default(),
             };
-            added.extend(new.addresses.difference(&old.addresses).cloned());
+            added.agents += if new.addresses.is_subset(&old.addresses) { 0 } else { agents };
+            for address in new.addresses.difference(&old.addresses) {
+                let (senders, signals) = added.by_address.entry(address.clone()).or_default();
+                *senders += agents;
+                signals.extend(new.signals.iter().filter(|(it, _)| it == address).map(|(_, signal)| signal));
+            }
             removed.extend(old.addresses.difference(&new.addresses).cloned());
             let name = label(release);
             let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
             self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));
             self.notes.extend(new.is_incomplete.then(|| format!("{name} may have destinations that are not listed")));
         }
-        [added, removed]
+        (added, removed)
     }
 
     async fn destinations_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Destinations>> {
@@ -362,7 +379,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Describes the agents that get a part, and its override, as the end of a sentence.
-fn scope(part: &Part) -> String {
+pub(crate) fn scope(part: &Part) -> String {
     let agents = part.selector.as_ref().map_or_else(|| "all members".into(), |it| redact::selector(&it.source));
     format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
 }

@@ -61,16 +61,15 @@ impl ChangeContext<'_> {
     /// Fails if the proposal would be rejected.
     pub fn apply_to_copy(&self, view: &View, proposal: &Proposal) -> Result<(View, Outcome), ChangeError> {
         view.fleet.check_level(proposal).map_err(|_| ChangeError::NeedsUpgrade)?;
-        let mut copy = view.clone();
         let entry = Entry {
             fleet_time: self.fleet_time,
             wall_time: self.wall_time,
             origin: self.origin.clone(),
             proposal: proposal.clone(),
         };
-        let outcome = copy.fleet.apply(view.applied_index.saturating_add(1), &entry).outcome;
+        let (fleet, outcome) = view.fleet.rehearse(view.applied_index.saturating_add(1), &entry);
         outcome.check()?;
-        Ok((copy, outcome))
+        Ok((View { fleet, applied_index: view.applied_index }, outcome))
     }
 
     /// Stages files in `copy`, so that a version can be created from them.

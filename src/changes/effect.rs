@@ -20,7 +20,7 @@ use crate::groups::{group_version, plan_name};
 pub(crate) struct Comparison<'a> {
     pub(crate) before: &'a Fleet,
     pub(crate) after: &'a Fleet,
-    change: &'a Change,
+    pub(crate) change: &'a Change,
     /// The groups whose record, quarantines or rollout differ.
     pub(crate) groups: Vec<Arc<str>>,
     /// The rollouts that start.

@@ -14,6 +14,7 @@ use ampora_rest::rollouts;
 use ampora_view::redact::REPLACEMENT;
 
 use crate::ChangeError;
+use crate::approval::parse_approval;
 use crate::names::parse_group_selector;
 use crate::rollouts::plan::to_plan;
 
@@ -21,7 +22,7 @@ use crate::rollouts::plan::to_plan;
 /// to [`DeclaredParts`](crate::parts::DeclaredParts).
 ///
 /// # Errors
-/// Fails if the variables, the selector, the pace or the plan are not valid.
+/// Fails if the variables, the selector, the pace, the plan or the approval are not valid.
 pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
@@ -43,6 +44,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         Some(None) => Some(None),
         Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
     };
+    let approval = request.approval.as_ref().map(parse_approval).transpose()?;
     let (priority, variables) = (request.priority, request.variables);
     let telemetry = request.telemetry.map(|switch| switch == Telemetry::On);
     let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
@@ -55,6 +57,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         priority,
         pace,
         plan,
+        approval,
         variables,
         telemetry,
         addresses,

@@ -5,6 +5,7 @@
 //! computes its effect and checks it. The crate knows nothing of HTTP and proposes nothing.
 
 pub mod apply;
+pub mod approval;
 mod checks;
 mod combinations;
 pub mod components;

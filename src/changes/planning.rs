@@ -12,6 +12,7 @@ use ampora_raft::proposal::{Change, Edit};
 use ampora_rest::changes::{Effect, WouldChange};
 use ampora_rollouts::impact::{Arrivals, Impact};
 
+use crate::approval::{self, Draft};
 use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
 use crate::render::Renderer;
@@ -32,6 +33,8 @@ pub struct Planned {
     pub impact: Impact,
     /// The effect, as the API reports it.
     pub effect: Effect,
+    /// The request that the change needs; `None` if it needs no approval.
+    pub(crate) draft: Option<Draft>,
 }
 
 impl Planned {
@@ -71,14 +74,21 @@ impl ChangeContext<'_> {
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
-        content::describe(self.bodies, &comparison, &impact, &request.new_files, hides_values, &mut effect).await;
-        let RequestedChange { change, new_files, .. } = request;
+        let keeps_destinations = approval::groups_keeping_destinations(&mut renderer, &comparison).await;
+        let change = Change { keeps_destinations, ..request.change.clone() };
+        let objections = after.fleet.objections(&view.fleet, &change);
+        let switches = approval::switches(&comparison, &impact, &objections);
+        let additions =
+            content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
+        effect.approval = objections.iter().map(approval::objection_body).collect();
+        let comment = Arc::clone(&request.comment);
+        let draft = (!objections.is_empty()).then(|| Draft::new(&comparison, &impact, &effect, &additions, comment));
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }
-        Ok(Planned { change, new_files, after, outcome, impact, effect })
+        Ok(Planned { change, new_files: request.new_files, after, outcome, impact, effect, draft })
     }
 
     /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
@@ -100,7 +110,7 @@ impl ChangeContext<'_> {
     async fn try_with_arrivals(&self, view: &View, change: &mut Change) -> Result<(View, Changed), ChangeError> {
         let tried = self.try_change(view, change)?;
         let (before, after) = (&view.fleet, &tried.0.fleet);
-        if !may_move_agents(before, after) {
+        if !after.has_other_membership_than(before) {
             return Ok(tried);
         }
         let mut arrivals = Arrivals::default();
@@ -134,14 +144,6 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     } else {
         error
     }
-}
-
-/// Returns `true` if a group was created or deleted, or selects other agents.
-fn may_move_agents(before: &Fleet, after: &Fleet) -> bool {
-    after.changed_groups(before).iter().any(|name| {
-        let [old, new] = [before, after].map(|fleet| fleet.group(name).map(|group| group.membership()));
-        old != new
-    })
 }
 
 /// Visits the agents that a change may affect, once.

@@ -12,6 +12,7 @@ use ampora_rest::changes::ChangeQuery;
 use ampora_rest::data_gate;
 
 use crate::ChangeError;
+use crate::approval::parse_comment;
 use crate::parts::DeclaredParts;
 
 /// A requested change.
@@ -25,6 +26,8 @@ pub struct RequestedChange {
     pub parts: BTreeMap<Arc<str>, DeclaredParts>,
     /// Whether it is refused if the check finds errors in merged files. Otherwise the effect has a note.
     pub refuses_errors: bool,
+    /// The requester's reason, in case the change needs approval.
+    pub comment: Arc<str>,
     /// The checks of the whole change.
     pub safeguards: Safeguards,
     /// The checks of single groups. Their `on_missing` overrides that of the whole change.
@@ -63,13 +66,10 @@ impl RequestedChange {
     /// Creates a request for some edits, with the limit, the emergency and the replaced rollouts of `query`.
     ///
     /// # Errors
-    /// Fails if `now` or `replaces` is not valid.
+    /// Fails if `now`, `replaces`, `emergency` or `comment` is not valid.
     pub fn new(edits: Vec<Edit>, query: &ChangeQuery) -> Result<Self, ChangeError> {
-        let now = query.now.as_deref().map(str::trim);
-        if now.is_some_and(|reason| !(1..=DETAIL_BYTES_MAX).contains(&reason.len())) {
-            let detail = format!("an emergency needs a reason of at most {DETAIL_BYTES_MAX} bytes");
-            return Err(ChangeError::invalid("/now", detail));
-        }
+        let (now, emergency) =
+            (reason(query.now.as_deref(), "/now")?, reason(query.emergency.as_deref(), "/emergency")?);
         let ids = query.replaces.iter().flat_map(|ids| ids.split(','));
         let replaces: Vec<_> = ids
             .map(|id| id.trim().parse().map(RolloutId))
@@ -79,7 +79,8 @@ impl RequestedChange {
             return Err(ChangeError::invalid("/replaces", format!("at most {GROUPS_MAX} rollouts can be replaced")));
         }
         Ok(Self {
-            change: Change { edits, now: now.map(Arc::from), replaces, ..Change::default() },
+            change: Change { edits, now, replaces, emergency, ..Change::default() },
+            comment: parse_comment(query.comment.as_deref())?,
             safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
             ..Self::default()
         })
@@ -115,4 +116,14 @@ impl From<Edit> for RequestedChange {
     fn from(edit: Edit) -> Self {
         Self { change: edit.into(), ..Self::default() }
     }
+}
+
+/// Checks the reason for an emergency.
+fn reason(text: Option<&str>, pointer: &str) -> Result<Option<Arc<str>>, ChangeError> {
+    let text = text.map(str::trim);
+    if text.is_some_and(|text| !(1..=DETAIL_BYTES_MAX).contains(&text.len())) {
+        let detail = format!("an emergency needs a reason of at most {DETAIL_BYTES_MAX} bytes");
+        return Err(ChangeError::invalid(pointer, detail));
+    }
+    Ok(text.map(Arc::from))
 }

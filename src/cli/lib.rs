@@ -102,17 +102,21 @@ pub enum CliError {
     /// The command ran, but its result is a failure, such as a check that found errors.
     #[error("{0}")]
     Failed(String),
+    /// The change has not been made, and waits for approval.
+    #[error("{0}")]
+    AwaitsApproval(String),
     /// Writing to standard output failed.
     #[error("cannot write to standard output")]
     Output(#[source] io::Error),
 }
 
 impl CliError {
-    /// Returns 2 for usage errors and 1 for all other failures.
+    /// Returns 2 for usage errors, 3 for a change that waits for approval, and 1 for all other failures.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Plan(_) | Self::Usage(_) => ExitCode::from(2),
             Self::Client(error) if error.is_usage() => ExitCode::from(2),
+            Self::AwaitsApproval(_) => ExitCode::from(3),
             Self::Client(_)
             | Self::Node(_)
             | Self::Restart(_)

@@ -1,5 +1,6 @@
 //! Finds the places to which a configuration sends data: the addresses of the exporters that its pipelines use.
 
+mod routes;
 #[cfg(test)]
 mod tests;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use ampora_proto::config::Files;
 use ampora_view::redact;
 
+pub use self::routes::{Route, routes};
 use crate::address::host_and_port;
 use crate::check::{self, SourceFile};
 use crate::own_metrics::{self, Obstacle};
@@ -41,6 +43,8 @@ const TEXT_BYTES_MAX: usize = 512;
 pub struct Destinations {
     /// The addresses, each as `HOST:PORT`. A reference such as `${env:GATEWAY}` stays as it is written.
     pub addresses: BTreeSet<String>,
+    /// Each address with each signal that it gets. The name of an unknown signal is empty.
+    pub signals: BTreeSet<(String, &'static str)>,
     /// The IDs of the exporters that send data to an address which their settings do not state, or not readably.
     pub unknown: BTreeSet<String>,
     /// Whether there may be more: a file cannot be read, a reference stands for exporters, or a limit was reached.
@@ -129,6 +133,9 @@ impl Destinations {
             }
             for address in addresses.iter().flatten() {
                 self.is_incomplete |= !insert(&mut self.addresses, address);
+                if !self.is_incomplete {
+                    self.signals.insert((redact::text(address).into_owned(), signal));
+                }
             }
         }
     }

@@ -86,6 +86,17 @@ impl From<&Notice> for Message {
                 let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
                 (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
             }
+            Subject::Approval { request, groups, actor, comment } => {
+                let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
+                let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
+                let groups = groups.join(", ");
+                match request {
+                    Some((id, _)) => {
+                        (format!("Change request {id} for {groups}"), reason, format!("/change-requests/{id}"), data)
+                    }
+                    None => (format!("A change of {groups}"), reason, "/activity".to_owned(), data),
+                }
+            }
         };
         (data["group"], data["team"]) = (json!(group), json!(notice.team));
         let (id, text) = (format!("msg_{:032x}_{}", notice.lineage, notice.seq), format!("{subject} {predicate}."));
@@ -110,6 +121,13 @@ fn predicate(kind: NoticeKind) -> &'static str {
         NoticeKind::DataLossEnded => "no longer report lost data",
         NoticeKind::NodeDown => "is down",
         NoticeKind::NodeUp => "is back",
+        NoticeKind::RequestOpened => "waits for approval",
+        NoticeKind::RequestApplied => "was approved and applied",
+        NoticeKind::RequestRejected => "was rejected",
+        NoticeKind::RequestWithdrawn => "was withdrawn",
+        NoticeKind::RequestOutdated => "is outdated",
+        NoticeKind::RequestExpired => "has expired",
+        NoticeKind::Emergency => "was made without approval, as an emergency",
     }
 }
 
@@ -124,6 +142,16 @@ fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, (confirmed, stran
         NoticeKind::RolloutFailed => format!("{stored}; {} had no way back", agents(stranded)),
         _ => stored.to_owned(),
     }
+}
+
+/// Returns one line with the title of a request, and one with the actor and the comment.
+fn approval_reason(title: Option<&str>, actor: Option<&str>, comment: &str) -> String {
+    let remark = match (actor, redact::text(comment)) {
+        (Some(actor), comment) if comment.is_empty() => format!("by {actor}"),
+        (Some(actor), comment) => format!("by {actor}: {comment}"),
+        (None, comment) => comment.into_owned(),
+    };
+    format!("{}\n{remark}", title.unwrap_or_default()).trim().to_owned()
 }
 
 fn loss_reason(loss: &GroupLoss, destinations: &[Arc<str>]) -> String {
@@ -186,6 +214,17 @@ mod tests {
         let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Loss(loss));
         assert_eq!(message["text"], "Agents of prod lose data.");
         assert_eq!(message["reason"], "at least 1 agent lost logs on the way to logs.example:443");
+    }
+
+    #[test]
+    fn a_change_request_has_its_title_and_its_link() {
+        let request = Some((ampora_raft::ids::ChangeRequestId(214), "2 agents will send logs to a new host".into()));
+        let (groups, actor, comment) = (vec!["prod".into()], Some("mara".into()), "SEC-1182".into());
+        let subject = Subject::Approval { request, groups, actor, comment };
+        let message = body(MessageFormat::Json, NoticeKind::RequestOpened, subject);
+        assert_eq!(message["text"], "Change request 214 for prod waits for approval.");
+        assert_eq!(message["reason"], "2 agents will send logs to a new host\nby mara: SEC-1182");
+        assert_eq!(message["link"], "https://ampora.example/change-requests/214");
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub struct SummaryTotals {
     agents: Counts,
     config: Counts,
     rollouts: Counts,
+    #[serde(default)]
+    change_requests: u64,
     cluster: Map<String, Value>,
     /// The problems that need an operator's attention.
     attention: Vec<Map<String, Value>>,
@@ -74,6 +76,7 @@ impl SummaryTotals {
             add_counts(&mut sum.agents, part.agents);
             add_counts(&mut sum.config, part.config);
             add_counts(&mut sum.rollouts, part.rollouts);
+            sum.change_requests = sum.change_requests.saturating_add(part.change_requests);
             for mut problem in part.attention.into_iter().take(LISTED_MAX) {
                 problem.insert("region".to_owned(), region.as_ref().into());
                 sum.attention.push(problem);

@@ -47,6 +47,9 @@ pub struct ApplyRequest {
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub emergency: Option<String>,
 }
 
 /// The changes that a request makes.

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
+use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
 use crate::rollouts::{RolloutPlan, RolloutState};
 
-/// Query parameters that preview or limit a change. A request with a body may state the last three there instead.
+/// Query parameters that preview or limit a change. A request with a body may state some of them there instead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeQuery {
@@ -21,6 +22,12 @@ pub struct ChangeQuery {
     pub now: Option<String>,
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     pub replaces: Option<String>,
+    /// The requester's reason, in case the change needs approval.
+    #[param(max_length = 512)]
+    pub comment: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[param(max_length = 512)]
+    pub emergency: Option<String>,
 }
 
 impl ChangeQuery {
@@ -39,6 +46,12 @@ impl ChangeQuery {
     #[must_use]
     pub fn with_plan_overrides(self, now: Option<String>, replaces: Option<String>) -> Self {
         Self { now: self.now.or(now), replaces: self.replaces.or(replaces), ..self }
+    }
+
+    /// Sets `emergency` to the value from the request body, unless the query has its own.
+    #[must_use]
+    pub fn with_emergency(self, emergency: Option<String>) -> Self {
+        Self { emergency: self.emergency.or(emergency), ..self }
     }
 }
 
@@ -68,6 +81,9 @@ pub struct Effect {
     /// Whatever else an operator should know, such as a check that could not be made. Each is one sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The reasons why the change needs approval. Omitted if it needs none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approval: Vec<Objection>,
 }
 
 /// Agents that move from one group to another. Null stands for no group.

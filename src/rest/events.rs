@@ -20,6 +20,7 @@ closed_enum! {
         GroupChanged = "group.changed",
         GroupDeleted = "group.deleted",
         RolloutChanged = "rollout.changed",
+        ChangeRequestChanged = "change_request.changed",
         DispatchChanged = "dispatch.changed",
         DeliveryChanged = "delivery.changed",
         NodeChanged = "node.changed",

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
+use crate::change_requests::Approval;
 use crate::changes::{ChangeQuery, Effect, WouldChange};
 use crate::data_gate::ExpectedDrop;
 use crate::flow::Telemetry;
@@ -74,6 +75,12 @@ pub struct RevertQuery {
     /// The version to return to instead of the previous one, as `NUMBER` or `NAME@NUMBER`.
     #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}@)?[1-9][0-9]{0,8}$", example = "edge@1")]
     pub to: Option<String>,
+    /// The requester's reason, in case the change needs approval.
+    #[param(max_length = 512)]
+    pub comment: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[param(max_length = 512)]
+    pub emergency: Option<String>,
 }
 
 /// The proposed change and the pagination parameters.
@@ -118,6 +125,9 @@ pub struct PutGroup {
     #[schema(value_type = Option<GroupPlan>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<Option<GroupPlan>>,
+    /// The changes that need the approval of a second person. New groups default to `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approval: Option<Approval>,
     /// Whether the members send their own metrics. New groups default to `off`. A change restarts the collectors, and is
     /// rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,6 +156,9 @@ pub struct PutGroup {
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub emergency: Option<String>,
     /// The team of a new group. Defaults to the caller's, and cannot be changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<Arc<str>>,
@@ -217,6 +230,7 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
+    pub approval: Approval,
     pub changed_at: String,
     /// The name of the token that made the last change.
     pub changed_by: Arc<str>,

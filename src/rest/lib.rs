@@ -28,6 +28,7 @@ pub mod apply;
 pub mod audit;
 pub mod between_regions;
 pub mod capacity;
+pub mod change_requests;
 pub mod changes;
 pub mod checks;
 pub mod cluster;

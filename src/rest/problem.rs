@@ -71,10 +71,16 @@ codes! {
     AgentNotFound = "agent_not_found", NOT_FOUND, false, "no such agent";
     /// The node already belongs to a cluster with other members.
     AlreadyMember = "already_member", CONFLICT, false, "the node is already a member";
+    /// A group demands approval of what the request would do. Only a change can be requested.
+    ApprovalRequired = "approval_required", CONFLICT, false, "a group demands approval";
     /// Parts of an uploaded configuration were removed before its version was created.
     BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is incomplete";
     /// The node that stores the agent's report is unreachable, or the report was deleted.
     BodyUnavailable = "body_unavailable", SERVICE_UNAVAILABLE, true, "the reported body is unavailable";
+    /// The change request has been decided, has expired, or is outdated.
+    ChangeRequestClosed = "change_request_closed", CONFLICT, false, "the change request is not open";
+    /// No change request has this ID.
+    ChangeRequestNotFound = "change_request_not_found", NOT_FOUND, false, "no such change request";
     /// Connected agents in the group lack components that the version uses; `errors` lists them. Or the components that
     /// they reported cannot be read. Set `allow_missing` to assign it anyway.
     ComponentsMissing = "components_missing", CONFLICT, false, "agents lack components of the configuration";
@@ -158,6 +164,8 @@ codes! {
     OutcomeUnknown = "outcome_unknown", GATEWAY_TIMEOUT, true, "the outcome is not known";
     /// Too many requests or changes are pending.
     Overloaded = "overloaded", SERVICE_UNAVAILABLE, true, "the node is overloaded";
+    /// The person who has requested a change cannot approve it, with whichever token or session.
+    OwnChange = "own_change", FORBIDDEN, false, "another person has to approve";
     /// Only the node that owns an agent has its flow and its log. Retry when the agent has moved to another node.
     OwnerUnavailable = "owner_unavailable", SERVICE_UNAVAILABLE, true, "the agent's node does not answer";
     /// A group's configuration and parts give different values to one setting. `detail` names both files and lines.

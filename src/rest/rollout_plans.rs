@@ -50,6 +50,9 @@ pub struct NewRollout {
     /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub emergency: Option<String>,
     /// Starts even if connected agents lack some components of the version.
     #[serde(default)]
     pub allow_missing: bool,
@@ -75,6 +78,7 @@ impl NewRollout {
             replaces: None,
             expected_drop: None,
             now: None,
+            emergency: None,
             allow_missing: false,
             region: None,
             max_affected: None,

@@ -31,6 +31,7 @@ named_enum! {
         NodeDown = "node_down",
         Quarantined = "quarantined",
         RolloutPaused = "rollout_paused",
+        ChangeRequest = "change_request",
         Silent = "silent",
         BackupOverdue = "backup_overdue",
         NoCapability = "no_capability",
@@ -55,6 +56,8 @@ pub struct FleetSummary {
     /// Numbers of agents by the values of the filter key `config`.
     pub config: BTreeMap<String, usize>,
     pub rollouts: RolloutTotals,
+    /// The number of open change requests.
+    pub change_requests: usize,
     pub cluster: ClusterSummary,
     /// At most 50 problems that an operator has to solve, the most severe first.
     pub attention: Vec<Concern>,
@@ -113,6 +116,10 @@ pub struct Concern {
     pub since: String,
     /// A filter for the affected agents.
     pub filter: Option<String>,
+    /// The id of the change request that waits for approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub change_request: Option<String>,
     /// With `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

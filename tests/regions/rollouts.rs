@@ -7,6 +7,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
 use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
 use ampora_rest::agents::SHOW_DESIRED_CONFIG;
+use ampora_rest::change_requests::Approval;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::SHOW_CONFIGURATION;
 use ampora_rest::endpoint::Call;
@@ -195,4 +196,15 @@ fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
         Vec::from_iter(rollouts_of(eu, "later").into_iter().map(|rollout| rollout.state)),
         [RolloutState::Cancelled]
     );
+}
+
+#[test]
+fn a_region_refuses_a_rollout_that_needs_approval() {
+    let (eu, us) = (AMPORA.cluster_of_one(&[]), AMPORA.cluster_of_one(&[]));
+    connect(&eu, "eu", &us, &NewInvitation { grant: Some(Grant::Rollouts), ..invitation("us") });
+    let group = PutGroup { selector: Some("*".to_owned()), approval: Some(Approval::Always), ..PutGroup::default() };
+    eu[1].call(&put_group("prod", &group));
+    us[1].assign("edge", "a: 2");
+    assert_refused(us[1].outcome(&start(&plan("prod"))), Code::RegionForbidden, "approval");
+    assert!(rollouts_of(&eu, "prod").is_empty());
 }

@@ -35,6 +35,8 @@ pub struct Context<'a> {
     pub(super) team: Option<&'a Arc<str>>,
     /// The id of the request.
     pub(super) request_id: &'a Arc<str>,
+    /// Whether the entry is only [rehearsed](super::Fleet::rehearse).
+    pub(super) is_rehearsal: bool,
     /// The client's address, if an operator made the proposal.
     client_address: Option<&'a Arc<str>>,
     /// The actor for the audit record, if it differs from `actor`.
@@ -60,6 +62,7 @@ impl<'a> Context<'a> {
             actor: &entry.origin.actor,
             team: None,
             request_id: &entry.origin.request_id,
+            is_rehearsal: false,
             client_address: None,
             audit_actor: None,
             change: None,
@@ -90,6 +93,20 @@ impl<'a> Context<'a> {
     pub(super) fn audit_as(&mut self, actor: Arc<str>, from: &'a Arc<str>) {
         self.client_address = Some(from);
         self.audit_actor = Some(actor);
+    }
+
+    /// Returns a copy in which the entry acts for another actor. Audit records still name the one that made the entry.
+    pub(super) fn on_behalf_of<'b>(&self, actor: &'b Arc<str>, team: Option<&'b Arc<str>>) -> Context<'b>
+    where
+        'a: 'b,
+    {
+        Context { actor, team, audit_actor: Some(self.recorded_actor()), ..self.clone() }
+    }
+
+    /// Takes over the rows and effects of a copy from [`Self::on_behalf_of`].
+    pub(super) fn take_over(&mut self, copy: Context<'_>) {
+        let Context { dirty, puts, effects, changed_dispatches, .. } = copy;
+        (self.dirty, self.puts, self.effects, self.changed_dispatches) = (dirty, puts, effects, changed_dispatches);
     }
 
     /// The actor for the audit record.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::{Map, NodeRef};
 
 use super::Fleet;
-use crate::ids::{DispatchId, InstanceUid, RolloutId};
+use crate::ids::{ChangeRequestId, DispatchId, InstanceUid, RolloutId};
 
 /// Returns the sorted keys whose values were added, removed or replaced, even by an equal value.
 pub fn changed_keys<K: Ord + Clone, V, const N: usize>(old: &Map<K, Arc<V>, N>, new: &Map<K, Arc<V>, N>) -> Vec<K> {
@@ -97,6 +97,11 @@ impl Fleet {
     /// The rollouts whose record changed since `old`.
     pub fn changed_rollouts(&self, old: &Self) -> Vec<RolloutId> {
         self.rollouts.changed_since(&old.rollouts)
+    }
+
+    /// The change requests that changed since `old`.
+    pub fn changed_requests(&self, old: &Self) -> Vec<ChangeRequestId> {
+        self.change_requests.changed_since(&old.change_requests)
     }
 
     /// The dispatches that changed since `old`.

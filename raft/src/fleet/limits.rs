@@ -372,3 +372,24 @@ pub const LOSSES_STEP: usize = 64;
 
 /// The maximum number of destinations that a loss of data names.
 pub const LOSS_DESTINATIONS_MAX: usize = 8;
+
+/// The maximum number of open change requests.
+pub const OPEN_REQUESTS_MAX: usize = 200;
+
+/// The maximum number of stored change requests. Above the limit, the oldest one that has ended is removed.
+pub const REQUESTS_MAX: usize = 1_000;
+
+/// The maximum size of the edits of a change request. Every node keeps them in memory while the request is open.
+pub const REQUEST_EDITS_BYTES_MAX: usize = 512 * 1024;
+
+/// The maximum size of the description of a change request, which holds its diffs.
+pub const DESCRIPTION_BYTES_MAX: usize = 128 * 1024;
+
+/// How long a change request stays open, in deadline time: 7 days.
+pub const REQUEST_OPEN_MS: u64 = 604_800_000;
+
+/// How long a change request is kept beyond that time: 83 days, which makes 90 in all.
+pub const REQUEST_KEPT_MS: u64 = 7_171_200_000;
+
+/// The maximum number of groups that the notice of a change request names.
+pub const NOTICE_GROUPS_MAX: usize = 32;

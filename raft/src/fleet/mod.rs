@@ -16,6 +16,7 @@
 
 pub(crate) mod agents;
 mod apply;
+pub(crate) mod approval;
 pub mod audit;
 pub(crate) mod backups;
 pub(crate) mod changes;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{ReleaseRef, StagedPlan, TemporaryPart, Variables};
+use super::{Approval, ReleaseRef, StagedPlan, TemporaryPart, Variables};
 use crate::ids::{ReleaseId, RolloutId};
 use crate::selector::Selector;
 
@@ -29,6 +29,8 @@ pub struct Group {
     pub pace: Pace,
     /// The standing plan, which has no start time.
     pub plan: Option<Arc<StagedPlan>>,
+    /// The changes that need a second person.
+    pub approval: Approval,
     /// The values for later releases.
     pub variables: Variables,
     /// Whether the assigned release, and later ones, ask agents for their own metrics.

@@ -7,6 +7,7 @@ mod agent;
 mod audit;
 mod browser_session;
 mod bulk;
+mod change_request;
 mod cluster_head;
 mod configuration;
 mod course;
@@ -51,6 +52,9 @@ pub use agent::{
 pub use audit::{AuditHead, AuditRecord};
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
+pub use change_request::{
+    Account, Approval, ChangeRequest, Decision, Ending, Objection, ObjectionCause, Premises, Requester,
+};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use course::{BadHealth, Course, Failure, Trial};

@@ -9,7 +9,7 @@ use ampora_flow::Signal;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{NodeId, RolloutId};
+use crate::ids::{ChangeRequestId, NodeId, RolloutId};
 
 /// An event that some notification wanted when it happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,14 @@ pub struct Notice {
     pub group: Option<Arc<str>>,
     /// The facts.
     pub subject: Subject,
+}
+
+impl Notice {
+    /// Returns `true` if the event concerns this group. A change can concern several.
+    pub(super) fn concerns(&self, group: &Arc<str>) -> bool {
+        self.group.as_ref() == Some(group)
+            || matches!(&self.subject, Subject::Approval { groups, .. } if groups.contains(group))
+    }
 }
 
 /// Declares [`NoticeKind`] from a list of `Variant = "name"`.
@@ -84,6 +92,20 @@ kinds! {
     NodeDown = "node.down",
     /// Such a node has returned.
     NodeUp = "node.up",
+    /// A change waits for approval.
+    RequestOpened = "change_request.opened",
+    /// A change request was approved.
+    RequestApplied = "change_request.applied",
+    /// A change request was rejected.
+    RequestRejected = "change_request.rejected",
+    /// A change request was withdrawn.
+    RequestWithdrawn = "change_request.withdrawn",
+    /// The premises of a change request have changed.
+    RequestOutdated = "change_request.outdated",
+    /// Nobody has decided a change request in time.
+    RequestExpired = "change_request.expired",
+    /// An administrator has made a change without the approval that it needs.
+    Emergency = "change_request.emergency",
 }
 
 impl NoticeKind {
@@ -122,6 +144,17 @@ pub enum Subject {
         id: NodeId,
         /// The display name.
         name: Arc<str>,
+    },
+    /// A change that needs approval.
+    Approval {
+        /// The id and the title of its request; `None` in an emergency.
+        request: Option<(ChangeRequestId, Arc<str>)>,
+        /// The first groups that demand approval, at most [`crate::fleet::limits::NOTICE_GROUPS_MAX`].
+        groups: Vec<Arc<str>>,
+        /// The actor that caused the event, if any.
+        actor: Option<Arc<str>>,
+        /// The actor's comment, or the reason for the event.
+        comment: Arc<str>,
     },
 }
 

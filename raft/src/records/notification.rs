@@ -34,7 +34,7 @@ impl Notification {
         let NotificationSettings { kinds, group, team, .. } = &self.settings;
         notice.seq > self.cursor
             && (team.is_none() || *team == notice.team)
-            && (group.is_none() || *group == notice.group)
+            && group.as_ref().is_none_or(|group| notice.concerns(group))
             && kinds.iter().any(|pattern| notice.kind.matches(pattern))
     }
 }

@@ -16,6 +16,11 @@ impl Expr {
     pub fn holds(&self, term_result: &impl Fn(&Term) -> Option<bool>) -> bool {
         evaluate(self, term_result) == Some(true)
     }
+
+    /// Returns `true` if the expression is false, whatever the unknown results of `term_result` are.
+    pub(crate) fn fails(&self, term_result: &impl Fn(&Term) -> Option<bool>) -> bool {
+        evaluate(self, term_result) == Some(false)
+    }
 }
 
 impl Test {

@@ -1,5 +1,6 @@
 //! The lowest layer of the API: what all resources share, such as authentication, extractors, paging and problems.
 
+pub(crate) mod approval;
 pub mod auth;
 pub mod backend;
 pub(crate) mod blocking;

@@ -2,7 +2,7 @@
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
-use ampora_raft::outcome::{RegionRejection, Rejection};
+use ampora_raft::outcome::{ApprovalRejection, RegionRejection, Rejection};
 
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
@@ -62,6 +62,7 @@ impl From<Rejection> for Problem {
             Rejection::UnknownPerson(_) => Code::PersonNotFound,
             Rejection::PersonNameTaken(_) => Code::Forbidden,
             Rejection::Region(rejection) => region_code(rejection),
+            Rejection::Approval(rejection) => approval_code(rejection),
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
             Rejection::UnknownNotification(_) => Code::NotificationNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,
@@ -74,6 +75,15 @@ impl From<Rejection> for Problem {
             Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),
         };
         Problem::new(code, rejection)
+    }
+}
+
+fn approval_code(rejection: &ApprovalRejection) -> Code {
+    match rejection {
+        ApprovalRejection::Needed(_) | ApprovalRejection::LabelsProtected(_) => Code::ApprovalRequired,
+        ApprovalRejection::UnknownRequest(_) => Code::ChangeRequestNotFound,
+        ApprovalRejection::Closed(_) => Code::ChangeRequestClosed,
+        ApprovalRejection::OwnChange => Code::OwnChange,
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::records::Role;
+use ampora_rest::change_requests::ChangeRequest;
 use ampora_rest::endpoint::{DescribeType, Endpoint, Signature, describe_type};
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
@@ -135,6 +136,18 @@ impl Route {
         handler: impl Handler<T, Api>,
     ) -> Route {
         Route { has_open_dry_run: true, ..Route::write(endpoint, OPERATOR, handler) }
+    }
+
+    /// States that the change may need approval.
+    pub(crate) fn with_approval(mut self) -> Route {
+        let location = HeaderSpec { text: "The path of the change request.", required: true };
+        let response = ResponseSpec {
+            text: "The change needs approval and has not been made. If it was requested before, this is that request",
+            content: Some(("application/json", describe_type::<ChangeRequest>)),
+            headers: BTreeMap::from([("Location", location)]),
+        };
+        self.responses.insert(202, response);
+        self.errors(&[Code::ValidationFailed])
     }
 
     /// Lets other clusters call the route, and lets operators direct it to other clusters.

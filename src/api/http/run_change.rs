@@ -1,16 +1,23 @@
-//! Runs a change: plans it, and proposes it unless the request is a dry run.
+//! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
 
 use ampora_changes::versions::{is_stored, staging_proposals};
 use ampora_changes::{ChangeContext, Planned, RequestedChange};
 use ampora_proto::config::Files;
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::outcome::{Changed, Rejection};
+use ampora_raft::outcome::{ApprovalRejection, Changed, Outcome, Rejection};
+use ampora_raft::proposal::{Change, Proposal, RequestChange};
+use ampora_raft::records::Role;
+use ampora_rest::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_rest::changes::Effect;
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
 use tokio::sync::Mutex;
 
+use super::approval::request_body;
 use super::backend::View;
 use super::extract::WriteRequest;
-use super::problem::Problem;
+use super::problem::{Code, Problem};
 use crate::Api;
 
 /// How often a change is planned before the caller is asked to retry. Only a change through another node, or one that
@@ -66,6 +73,32 @@ pub(crate) struct Made<R> {
     pub(crate) report: Option<R>,
 }
 
+/// The reason why a change has not been made. As the error of a handler, it becomes the response.
+pub(crate) enum NotMade {
+    /// The change was refused, or has failed.
+    Failed(Problem),
+    /// The change needs approval, and is stored in this request.
+    Requested(Box<ChangeRequest>),
+}
+
+impl<E: Into<Problem>> From<E> for NotMade {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl IntoResponse for NotMade {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Failed(problem) => problem.into_response(),
+            Self::Requested(request) => {
+                let location = [(header::LOCATION, SHOW_CHANGE_REQUEST.at([&request.id]).request.path)];
+                (StatusCode::ACCEPTED, location, Json(request)).into_response()
+            }
+        }
+    }
+}
+
 /// Lets a node plan and propose one change at a time, so that its changes do not make each other outdated.
 #[derive(Default)]
 struct ChangeLock(Mutex<()>);
@@ -74,13 +107,13 @@ struct ChangeLock(Mutex<()>);
 ///
 /// # Errors
 ///
-/// Fails if the change is refused or cannot be committed. Returns 503 if other changes overtake it too often.
+/// Fails if the change is refused, needs approval or cannot be committed. Returns 503 if other changes overtake it too often.
 pub(crate) async fn run_change<P: Plannable>(
     api: &Api,
     write: &WriteRequest,
     request: &P,
     is_dry_run: bool,
-) -> Result<Ran<P::Report>, Problem> {
+) -> Result<Ran<P::Report>, NotMade> {
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     if is_dry_run {
         // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
@@ -90,7 +123,7 @@ pub(crate) async fn run_change<P: Plannable>(
         let (planned, report) = request.plan(&context, &api.backend.view()).await?;
         return Ok(Ran::Tried(Box::new(planned), report));
     }
-    if let Some(earlier) = replay(write, &api.backend.view())? {
+    if let Some(earlier) = replay(api, write, &api.backend.view())? {
         return Ok(earlier);
     }
     let mut is_current = request.needs_basis();
@@ -101,7 +134,7 @@ pub(crate) async fn run_change<P: Plannable>(
     let _turn = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
-        if let Some(earlier) = replay(write, &view)? {
+        if let Some(earlier) = replay(api, write, &view)? {
             return Ok(earlier);
         }
         let (planned, report) = match request.plan(&context(), &view).await {
@@ -114,36 +147,67 @@ pub(crate) async fn run_change<P: Plannable>(
             result => result?,
         };
         let effect = planned.effect.clone();
-        match propose(api, write, planned).await? {
-            Err(Rejection::ChangeOutdated) => {}
-            outcome => return Ok(Ran::Made(Box::new(Made { outcome: outcome?, effect, report: Some(report) }))),
+        if planned.change.edits.is_empty() {
+            return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, report: Some(report) })));
+        }
+        match propose(api, write, &view, planned).await? {
+            // A change without a basis may have been planned before a group demanded approval.
+            Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_))) => {}
+            outcome => return answer(api, write, outcome, effect, Some(report)),
         }
     }
     Err(Rejection::ChangeOutdated.into())
 }
 
 /// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
-fn replay<R>(write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, Problem> {
-    let Some(outcome) = write.earlier_outcome(&view.fleet)? else {
-        return Ok(None);
-    };
-    let effect = Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() };
-    Ok(Some(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, report: None }))))
+fn replay<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
+    let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() };
+    write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None)).transpose()
 }
 
-/// Stages the files and edits of a change, and then proposes it. A change without edits needs no entry.
-async fn propose(api: &Api, write: &WriteRequest, planned: Planned) -> Result<Result<Changed, Rejection>, Problem> {
-    if planned.change.edits.is_empty() {
-        return Ok(Ok(planned.outcome));
+fn answer<R>(
+    api: &Api,
+    write: &WriteRequest,
+    outcome: Outcome,
+    effect: Effect,
+    report: Option<R>,
+) -> Result<Ran<R>, NotMade> {
+    if let Outcome::Requested(id) = outcome {
+        let body = request_body(&*api.change_request(id)?, &write.caller, api.deadline_time())?;
+        return Err(NotMade::Requested(Box::new(body)));
+    }
+    Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, report })))
+}
+
+/// Stages the files and edits of a change, and then proposes the change or the request for its approval.
+async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned) -> Result<Outcome, Problem> {
+    if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
+        return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
+    }
+    let account = planned.account();
+    if let Some(account) = &account {
+        // `apply` may run every minute, and must not write to the log each time.
+        let team = write.caller.team.as_ref();
+        if let Some(existing) = view.fleet.repeated_request(account.fingerprint, team, api.deadline_time()) {
+            return Ok(Outcome::Requested(existing.id));
+        }
     }
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;
     }
-    let (parts, change) = planned.change.split(u128::from_be_bytes(api.backend.random()))?;
+    let id = u128::from_be_bytes(api.backend.random());
+    let (parts, proposal) = match account {
+        None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
+        Some(account) => {
+            let change = Change { basis: Some(view.applied_index), ..planned.change };
+            let (person, token) = (write.caller.person.clone(), write.caller.token.clone());
+            RequestChange { change, account, person, token }.split(id).map(|(parts, it)| (parts, it.into()))?
+        }
+    };
     for part in parts {
         write.propose_step(api, part).await??;
     }
-    Ok(write.submit(api, change.into()).await?.into_result())
+    write.submit(api, proposal).await
 }
 
 /// Writes the files of a new version to the log, one part per entry, unless they are stored.

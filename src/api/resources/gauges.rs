@@ -4,18 +4,22 @@
 //! took, so that frequent scrapes keep a thread busy for at most 10% of the time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ampora_base::telemetry::names;
 use ampora_live::state::config_condition;
 use ampora_raft::fleet::Fleet;
+use ampora_raft::fleet::limits::REQUEST_OPEN_MS;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
 use ampora_rest::agents::AgentState;
+use ampora_rest::change_requests::ChangeRequestState;
 use ampora_rest::rollouts::RolloutState;
 use ampora_rollouts::phase;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, DeadlineTime};
 
 use crate::Api;
+use crate::http::approval::state_name;
 use crate::http::backend::RaftStatus;
 use crate::http::backend::{SubsystemHealth, SubsystemState};
 use crate::resources::agents::response::AgentPresenter;
@@ -91,6 +95,7 @@ async fn update_gauges(api: &Api) {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
     set_rollout_gauges(&api.backend.view().fleet);
+    set_request_gauges(&api.backend.view().fleet, api.deadline_time());
     notifications::health::set_gauges(&api.backend.view().fleet, api.backend.now().fleet_time);
     set_agent_gauges(&count_fleet(api).await);
 }
@@ -103,6 +108,15 @@ fn set_rollout_gauges(fleet: &Fleet) {
     for (state, count) in counts {
         metrics::gauge!(names::ROLLOUTS, "state" => state.to_string()).set(count);
     }
+}
+
+fn set_request_gauges(fleet: &Fleet, now: DeadlineTime) {
+    for state in ChangeRequestState::ALL {
+        let count = fleet.change_requests(None).filter(|request| state_name(request.ending(now)) == *state).count();
+        metrics::gauge!(names::CHANGE_REQUESTS, "state" => state.to_string()).set(to_gauge(count as u64));
+    }
+    let age_ms = fleet.open_requests(now).next().map_or(0, |it| (now + REQUEST_OPEN_MS).ms_since(it.expires_at));
+    metrics::gauge!(names::CHANGE_REQUEST_AGE).set(Duration::from_millis(age_ms));
 }
 
 /// Sets the replication lag gauges. Followers report zero, which clears the values from when they were the leader.

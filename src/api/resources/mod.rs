@@ -6,6 +6,7 @@ pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup_age;
 pub(crate) mod capacity;
+pub(crate) mod change_requests;
 pub(crate) mod cluster;
 pub(crate) mod configurations;
 pub(crate) mod dispatches;
@@ -38,6 +39,7 @@ pub(crate) const ALL: &[Resource] = &[
     secrets::RESOURCE,
     notifications::RESOURCE,
     rollouts::RESOURCE,
+    change_requests::RESOURCE,
     dispatches::RESOURCE,
     cluster::RESOURCE,
     regions::RESOURCE,

@@ -63,7 +63,20 @@ async fn app() -> (TestApp, InstanceUid) {
     let form = json!({"action": {"custom_message": message}, "target": target});
     let post = app.write(Method::POST, "/dispatches");
     post.json(&form).send().await.ok(202);
+    request_change(&app).await;
     (app, uid)
+}
+
+/// Opens a change request with the secret in its comment, its selector, its variables and its files.
+async fn request_change(app: &TestApp) {
+    app.set_group("guarded", json!({"selector": "env=none", "approval": "always"})).await;
+    let group = json!({
+        "selector": format!("env=none, db.password={SECRET}"),
+        "configuration": {"name": "edge"},
+        "variables": {"site": SECRET},
+    });
+    let put = app.write(Method::PUT, &format!("/groups/guarded?comment=password%3D{SECRET}"));
+    put.json(&group).send().await.ok(202);
 }
 
 /// Reports the secret in the agent's health, configuration and components.
@@ -96,7 +109,10 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
     let rollout = view.fleet.rollouts(None).next();
     let rollout = rollout.unwrap().id.to_string();
-    let id = if path.contains("dispatches") {
+    let request = view.fleet.change_requests(None).next().unwrap().id.to_string();
+    let id = if path.contains("change-requests") {
+        request.as_str()
+    } else if path.contains("dispatches") {
         "1"
     } else if path.contains("rollouts") {
         rollout.as_str()

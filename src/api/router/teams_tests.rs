@@ -144,7 +144,7 @@ async fn a_stream_has_only_the_events_of_its_team() {
     let (text, whole) = (drain(&mut ours).await, drain(&mut all).await);
     assert!(!it.is_marked(&text), "{text}");
     assert!(whole.contains(MARK) && whole.contains("delivery.changed"), "{whole}");
-    for kind in ["agent.", "configuration.", "group.", "rollout.", "dispatch.", "summary."] {
+    for kind in ["agent.", "configuration.", "group.", "rollout.", "change_request.", "dispatch.", "summary."] {
         assert!(text.contains(&format!("event: {kind}")), "{kind} is missing: {text}");
     }
     let path = format!("/api/v1/agents/{}/labels", it.ours.uid);

@@ -48,6 +48,7 @@ impl Metrics {
         describe_fleet();
         describe_backups();
         describe_notifications();
+        describe_approval();
         describe_limits();
         describe_raft();
         describe_tls();
@@ -172,6 +173,11 @@ fn describe_notifications() {
     describe_gauge!(names::NOTIFICATIONS_WAITING, "Events that some notification has yet to deliver");
     describe_gauge!(names::NOTIFICATION_DELAY, Unit::Seconds, "Age of the oldest event that waits for its delivery");
     describe_gauge!(names::NOTIFICATIONS_DROPPED, "Messages that the existing notifications have given up");
+}
+
+fn describe_approval() {
+    describe_gauge!(names::CHANGE_REQUESTS, "Stored change requests, by state");
+    describe_gauge!(names::CHANGE_REQUEST_AGE, Unit::Seconds, "Age of the oldest open change request");
 }
 
 fn describe_raft() {

@@ -61,6 +61,10 @@ pub const NOTIFICATIONS_WAITING: &str = "ampora_notifications_waiting";
 pub const NOTIFICATION_DELAY: &str = "ampora_notification_delay_seconds";
 /// Gauge: messages that the existing notifications have given up.
 pub const NOTIFICATIONS_DROPPED: &str = "ampora_notifications_dropped";
+/// Gauge: stored change requests, by `state`.
+pub const CHANGE_REQUESTS: &str = "ampora_change_requests";
+/// Gauge: the age of the oldest open change request.
+pub const CHANGE_REQUEST_AGE: &str = "ampora_change_request_age_seconds";
 /// Gauge: stored rollouts, by `state`.
 pub const ROLLOUTS: &str = "ampora_rollouts";
 /// Counter: state changes of rollouts, by `from` and `to`.

@@ -8,6 +8,7 @@ use ampora_raft::records::Group;
 use ampora_rest::apply::{PlannedAction, PlannedChange, PlannedKind};
 use ampora_view::redact;
 
+use crate::approval::approval_name;
 use crate::groups::{pace_name, telemetry_name};
 
 /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
@@ -42,7 +43,7 @@ pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
 
 /// Lists the settings in which a group differs from the `old` one. With `hides_values`, only the names of variables are
 /// compared.
-pub(super) fn group_differences(old: Option<&Group>, group: &Group, hides_values: bool) -> Vec<String> {
+pub(crate) fn group_differences(old: Option<&Group>, group: &Group, hides_values: bool) -> Vec<String> {
     let old_settings = old.map(group_settings);
     let mut lines = Vec::new();
     for (index, (field, new)) in group_settings(group).into_iter().enumerate() {
@@ -90,11 +91,12 @@ fn part_list(group: Option<&Group>) -> String {
     parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
 }
 
-fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 3] {
+fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 4] {
     let list = |items: Option<&[Arc<str>]>| {
         items.filter(|items| !items.is_empty()).map_or_else(|| "none".to_owned(), |items| items.join(", "))
     };
     [
+        ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
         ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
         ("addresses", list(group.map(|group| &*group.addresses))),
         ("teams", list(group.map(|group| &*group.teams))),

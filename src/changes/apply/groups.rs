@@ -156,6 +156,7 @@ fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> 
 fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
     let of_request = [
         ("now", form.now.is_some()),
+        ("emergency", form.emergency.is_some()),
         ("replaces", form.replaces.is_some()),
         ("expected_drop", form.expected_drop.is_some()),
     ];
@@ -173,6 +174,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.priority.get_or_insert(0);
     put.pace.get_or_insert(Pace::SlowStart);
     put.plan.get_or_insert(None);
+    put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
     put.telemetry.get_or_insert(false);
     put.addresses.get_or_insert_default();
@@ -190,6 +192,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && put.team.as_ref().is_none_or(|team| Some(team) == group.team.as_ref())
         && put.teams.as_ref() == Some(&group.teams)
         && put.plan.as_ref() == Some(&group.plan)
+        && put.approval == Some(group.approval)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
         && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))
         && release == group.assigned.as_ref()

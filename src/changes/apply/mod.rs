@@ -12,6 +12,7 @@ use ampora_raft::consensus::View;
 use ampora_rest::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_rest::changes::ChangeQuery;
 
+pub(crate) use self::differences::group_differences;
 pub use self::prune::prune_configurations;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
 

@@ -51,7 +51,11 @@ impl SecretRequest {
     /// would be.
     pub async fn plan(&self, context: &ChangeContext<'_>, view: &View, vault: &Vault) -> Result<Planned, ChangeError> {
         if view.fleet.keyring().key.is_some() {
-            return context.plan(view, self.to_change(context, &view.fleet, vault)?).await;
+            let mut planned = context.plan(view, self.to_change(context, &view.fleet, vault)?).await?;
+            if let Some((draft, value)) = planned.draft.as_mut().zip(self.body.value.as_deref()) {
+                draft.secret = Some(vault.contents(&view.fleet).digest(view.fleet.keyring(), value.as_bytes())?);
+            }
+            return Ok(planned);
         }
         // Only a dry run gets here. It must not create the cluster's key, so it takes one of its own.
         let vault = Vault::default();

@@ -5,10 +5,10 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::{
-    agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
-    configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
-    dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand,
-    notifications::NotificationsCommand, people::PeopleCommand, regions::RegionsCommand,
+    agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, change_requests::ChangeRequestsCommand,
+    cluster::ClusterCommand, configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
+    directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs,
+    groups::GroupsCommand, notifications::NotificationsCommand, people::PeopleCommand, regions::RegionsCommand,
     role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, teams::TeamsCommand,
     times::parse_time, tokens::TokensCommand,
 };
@@ -39,7 +39,7 @@ Examples:
     Groups(ResourceArgs<GroupsCommand>),
     /// Store values that agents get and nobody reads back
     Secrets(ResourceArgs<SecretsCommand>),
-    /// Send messages about rollouts, lost data and lost nodes to chats and programs
+    /// Send messages about rollouts, change requests, lost data and lost nodes to chats and programs
     Notifications(ResourceArgs<NotificationsCommand>),
     /// Make configurations and groups match the files in a directory
     #[command(after_help = "\
@@ -54,6 +54,8 @@ Examples:
     /// Start, watch, pause and roll back configuration rollouts
     #[command(mut_arg("config", |arg| arg.global(false)))]
     Rollouts(ResourceArgs<RolloutsCommand>),
+    /// Review, approve and reject the changes that wait for a second person
+    ChangeRequests(ResourceArgs<ChangeRequestsCommand>),
     /// Show and cancel instructions to agents: restart, push, message
     Dispatch(ResourceArgs<DispatchCommand>),
     /// Show the nodes of the cluster, add and remove them
@@ -110,6 +112,7 @@ impl ClientCommand {
             Self::Apply(args) => &mut args.connection,
             Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,
+            Self::ChangeRequests(resource) => &mut resource.connection,
             Self::Dispatch(resource) => &mut resource.connection,
             Self::Cluster(resource) => &mut resource.connection,
             Self::Regions(resource) => &mut resource.connection,

@@ -5,8 +5,8 @@ use ampora_rest::data_gate::ExpectedDrop;
 use ampora_rest::flow::Signal;
 use clap::builder::NonEmptyStringValueParser;
 
-/// The options that preview or limit the effect of a change.
-#[derive(Debug, Clone, Copy, clap::Args)]
+/// The options that preview or limit the effect of a change, and those that concern its approval.
+#[derive(Debug, clap::Args)]
 pub(super) struct EffectArgs {
     /// Only show the effect, with the differences in the files; a viewer's token is enough
     #[arg(long)]
@@ -14,11 +14,23 @@ pub(super) struct EffectArgs {
     /// Fail if more agents than this would get another configuration or become unmanaged
     #[arg(long, value_name = "N")]
     pub(super) max_affected: Option<usize>,
+    /// Reason for the change, which the approver reads if it needs approval
+    #[arg(long, value_name = "TEXT")]
+    pub(super) comment: Option<String>,
+    /// As an administrator, make the change without approval; the reason is audited and notified
+    #[arg(long, value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
+    emergency: Option<String>,
 }
 
 impl EffectArgs {
-    pub(super) fn query(self) -> ChangeQuery {
-        ChangeQuery { dry_run: self.dry_run.then_some(true), max_affected: self.max_affected, ..ChangeQuery::default() }
+    pub(super) fn query(&self) -> ChangeQuery {
+        ChangeQuery {
+            dry_run: self.dry_run.then_some(true),
+            max_affected: self.max_affected,
+            comment: self.comment.clone(),
+            emergency: self.emergency.clone(),
+            ..ChangeQuery::default()
+        }
     }
 }
 
@@ -68,7 +80,7 @@ impl OverrideArgs {
     }
 
     /// Returns the query of a change that has no body.
-    pub(super) fn query(&self, effect: EffectArgs) -> ChangeQuery {
+    pub(super) fn query(&self, effect: &EffectArgs) -> ChangeQuery {
         ChangeQuery { now: self.now.clone(), replaces: self.replaces(), ..effect.query() }
     }
 }

@@ -46,6 +46,8 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
         lines.push(format!("the bridge of the Kubernetes operator {} {collectors}", run.verb("delete")));
     }
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
+    let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
+    lines.extend(effect.approval.iter().map(|objection| format!("{verdict}: {}", cell(&objection.text))));
     let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
 }
@@ -139,6 +141,7 @@ fn start_line(StartedRollout { group, plan, to, starts_at, plan_of }: &StartedRo
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::change_requests::{Objection, ObjectionCause};
     use ampora_rest::changes::Destinations;
     use ampora_rest::groups::GroupVersion;
     use insta::assert_snapshot;
@@ -191,6 +194,11 @@ mod tests {
             }],
             deleted_collectors: vec!["shop/gateway".into()],
             notes: vec!["The components of 2 agents could not be read.".to_owned()],
+            approval: vec![Objection {
+                group: "canary".into(),
+                cause: ObjectionCause::Edit,
+                text: "every change of canary needs approval".to_owned(),
+            }],
         }
     }
 

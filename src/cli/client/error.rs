@@ -131,7 +131,11 @@ fn call_hint(error: &CallError) -> &'static str {
             "\nhint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents \
              connect to another port"
         }
-        CallError::NoResponse { .. } | CallError::InvalidToken | CallError::DotSegment | CallError::Refused(_) => "",
+        CallError::NoResponse { .. }
+        | CallError::NeedsApproval(_)
+        | CallError::InvalidToken
+        | CallError::DotSegment
+        | CallError::Refused(_) => "",
     }
 }
 

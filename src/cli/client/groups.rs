@@ -8,6 +8,7 @@ pub(super) mod variables;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ampora_rest::change_requests::Approval;
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{
     Group, GroupList, GroupVersion, LIST_GROUPS, PUT_GROUP, Pace, PutGroup, Quarantine, SHOW_GROUP,
@@ -131,6 +132,10 @@ pub struct PutArgs {
     /// Remove the standing plan: the group follows its pace
     #[arg(long, conflicts_with_all = ["stages", "plan"])]
     no_plan: bool,
+    /// Changes that need the approval of a second person: none, destinations or always [default: none]
+    #[arg(long, value_name = "WHEN", hide_possible_values = true)]
+    #[arg(value_parser = described(Approval::ALL.iter().map(|it| (it.as_str(), it.description()))))]
+    approval: Option<String>,
     #[command(flatten)]
     variables: variables::VariableArgs,
     #[command(flatten)]
@@ -224,7 +229,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
     let revision = args.variables.merge_into(&mut body, before.as_ref());
     let revision = args.parts.merge_into(&mut body, before.as_ref())?.or(revision);
-    let query = args.overrides.query(args.effect);
+    let query = args.overrides.query(&args.effect);
     let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(revision).body(&body)).await?;
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
@@ -244,6 +249,7 @@ fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.parts == after.parts
         && before.pace == after.pace
         && before.plan == after.plan
+        && before.approval == after.approval
         && before.telemetry == after.telemetry
         && before.addresses == after.addresses
         && before.teams == after.teams
@@ -261,6 +267,7 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         || configuration.is_some()
         || args.pace.is_some()
         || plan.is_some()
+        || args.approval.is_some()
         || args.telemetry.is_some()
         || addresses.is_some()
         || teams.is_some();
@@ -270,8 +277,8 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     if !has_setting && !steers && args.variables.is_empty() && args.parts.is_empty() {
         return Err(ClientError::Usage(
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, \
-             --unset-var, --part, --unset-part, --pace, --stages, --plan, --no-plan, --telemetry, --address and \
-             --no-address"
+             --unset-var, --part, --unset-part, --pace, --stages, --plan, --no-plan, --approval, --telemetry, \
+             --address and --no-address"
                 .to_owned(),
         ));
     }
@@ -280,6 +287,7 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
         priority: args.priority,
         configuration,
         pace: args.pace.as_deref().map(Pace::from),
+        approval: args.approval.as_deref().map(Approval::from),
         plan,
         telemetry: args.telemetry,
         addresses,
@@ -321,6 +329,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     ];
     lines.extend(parts::lines(group));
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("pace", cell(&group.pace))], plan::lines));
+    lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
     lines.push(("telemetry", cell(group.telemetry)));
     lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));
     lines.extend(teams::line(group.team.as_ref()));

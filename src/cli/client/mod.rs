@@ -4,7 +4,7 @@
 //! The commands get all information about the fleet from the REST API.
 
 use ampora_base::clock::SystemClock;
-use ampora_rest::client::Reply;
+use ampora_rest::client::{CallError, Reply};
 use ampora_time::Clock;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
@@ -25,6 +25,7 @@ mod bulk;
 mod capacity;
 mod cells;
 mod change;
+mod change_requests;
 mod check;
 mod cluster;
 mod configs;
@@ -137,7 +138,12 @@ pub(super) fn run(
         if let Some(region) = region {
             context.enter_region(region).await?;
         }
-        execute(command, context).await
+        match execute(command, context).await {
+            Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
+                change_requests::report(context, &request)
+            }
+            result => result,
+        }
     })
 }
 
@@ -193,6 +199,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Apply(args) => directory::apply::run(context, args).await,
         ClientCommand::Export(args) => directory::export::run(context, args).await,
         ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,
+        ClientCommand::ChangeRequests(resource) => change_requests::run(context, resource.command).await,
         ClientCommand::Dispatch(resource) => dispatch::run(context, resource.command).await,
         ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
         ClientCommand::Regions(resource) => regions::run(context, resource.command).await,

@@ -79,6 +79,8 @@ impl Refusal {
             }
             Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora regions list` shows all regions",
             Some(Code::RegionReadOnly) => "the other cluster must invite this one with `--grant rollouts`",
+            Some(Code::ChangeRequestNotFound) => "`ampora change-requests list --all` shows all change requests",
+            Some(Code::ApprovalRequired) => "`ampora agents label AGENT KEY-` requests the removal of a label",
             Some(Code::RolloutNotFound) => "`ampora rollouts list` shows all rollouts",
             Some(Code::GroupNotFound) => "`ampora groups list` shows all groups",
             Some(Code::DispatchNotFound) => "`ampora dispatch list` shows the dispatches of the last days",

@@ -130,6 +130,14 @@ impl Connections {
     }
 }
 
+/// Returns whether the setting with this key, or one below it, can decide where a component connects.
+pub(crate) fn is_address_setting(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    ends_with_word(&key, &ADDRESS_WORDS)
+        || NAME_KEYS.contains(&&*key)
+        || DISCOVERY_ENDINGS.iter().any(|ending| key.ends_with(ending))
+}
+
 /// Judges a setting that is not an address.
 fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
     let may_be_map = node.text().is_some_and(may_start_with_reference);

@@ -142,6 +142,12 @@ pub struct LabelsQuery {
     /// Fails the request with 409 `too_many_affected` if more than this number of agents would get another
     /// configuration.
     pub max_affected: Option<usize>,
+    /// The requester's reason, in case the change needs approval.
+    #[param(max_length = 512)]
+    pub comment: Option<String>,
+    /// An administrator's reason to make the change without approval. It is audited and notified.
+    #[param(max_length = 512)]
+    pub emergency: Option<String>,
 }
 
 /// The labels that operators set for an agent, by key.

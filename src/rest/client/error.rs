@@ -1,6 +1,7 @@
 //! The ways in which a call can fail.
 
-use super::{CALL_TIMEOUT, CONNECT_TIMEOUT};
+use super::{CALL_TIMEOUT, CONNECT_TIMEOUT, Reply};
+use crate::change_requests::ChangeRequest;
 use crate::problem::ProblemBody;
 
 /// The failure of a call. `url` is the base URL of the node, unless a variant says otherwise.
@@ -27,6 +28,9 @@ pub enum CallError {
     /// The node rejected the request.
     #[error("{}: {}", .0.code, .0.detail)]
     Refused(Box<ProblemBody>),
+    /// The change has not been made, because it needs approval.
+    #[error("the change needs approval: change request {} is {}", .0.body.id, .0.body.state)]
+    NeedsApproval(Box<Reply<ChangeRequest>>),
 }
 
 impl CallError {

@@ -14,6 +14,7 @@ use serde_json::Value;
 use url::Url;
 
 pub use self::error::CallError;
+use crate::change_requests::LIST_CHANGE_REQUESTS;
 use crate::endpoint::{Call, IDEMPOTENCY_KEY, Request};
 use crate::problem::ProblemBody;
 
@@ -138,7 +139,7 @@ impl Client {
     /// Makes a call. A change uses the same idempotency key for all retries, so that it takes effect only once.
     ///
     /// # Errors
-    /// Fails if the node does not answer or refuses the call, or if the response is not an `R`.
+    /// Fails if the node does not answer or refuses the call, if a change needs approval, or if the response is not an `R`.
     pub async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> Result<Reply<R>, CallError> {
         let (status, json) = self.call_untyped(&call.request).await?;
         self.parse(&call.request, status, json)
@@ -207,9 +208,16 @@ impl Client {
         if !status.is_success() {
             return Err(self.refusal(request, response, is_change).await);
         }
+        let location = response.headers().get(header::LOCATION).map_or(&[][..], HeaderValue::as_bytes);
+        let needs_approval =
+            status == StatusCode::ACCEPTED && location.starts_with(LIST_CHANGE_REQUESTS.signature.path.as_bytes());
         let body = self.read_body(response, is_change).await?;
         let json = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&body) };
-        Ok((status, json.map_err(|_| self.unexpected(request, status, "it is not JSON"))?))
+        let json = json.map_err(|_| self.unexpected(request, status, "it is not JSON"))?;
+        if needs_approval {
+            return Err(CallError::NeedsApproval(Box::new(self.parse(request, status, json)?)));
+        }
+        Ok((status, json))
     }
 
     fn parse<R: DeserializeOwned>(

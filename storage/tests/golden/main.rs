@@ -6,6 +6,7 @@
 //! records the lines again. A line that has been released must never change. Each file belongs to one test.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
+mod approval;
 mod backup;
 mod history;
 mod last_backup;

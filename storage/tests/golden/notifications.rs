@@ -62,6 +62,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Subject::Rollout { id: RolloutId(14), configuration, version: 2, actor, reason, confirmed: 15, stranded: 16 },
         Subject::Loss(loss()),
         Subject::Node { id: NodeId(17), name: "one".into() },
+        super::approval::subject(),
     ];
     // A sample only pins bytes, so its kind need not fit its subject.
     for (kind, subject) in NoticeKind::ALL.iter().copied().zip(subjects.into_iter().cycle()) {

@@ -230,6 +230,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::secrets::proposals());
     samples.extend(super::teams::proposals());
     samples.extend(super::notifications::proposals());
+    samples.extend(super::approval::proposals());
     samples.extend(access::tokens());
     samples.extend(super::people::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::limits::{AUDIT_VALUE_BYTES_MAX, TEXT_BYTES_MAX};
 use ampora_raft::fleet::sizes::record_bytes;
-use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, ReleaseId, RolloutId};
+use ampora_raft::ids::{BodyHash, ChangeRequestId, DispatchId, Epoch, Fence, NodeId, ReleaseId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::{Row, RowKey, RowKind};
@@ -106,6 +106,7 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         changed_by: "admin".into(),
         team: None,
         teams: Vec::new(),
+        approval: Approval::Destinations,
     })
 }
 
@@ -253,6 +254,7 @@ fn rows() -> Vec<Row> {
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
+    rows.extend(super::approval::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -339,6 +341,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Notice(300),
         RowKey::Outbox,
         RowKey::AnnouncedLoss("".into()),
+        RowKey::ChangeRequest(ChangeRequestId(267)),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -8,7 +8,7 @@ use crate::fleet::audit::Json;
 use crate::fleet::context::Context;
 use crate::fleet::dispatches::mark_deliveries::finished;
 use crate::ids::{Fence, InstanceUid};
-use crate::outcome::{Rejection, Removal};
+use crate::outcome::{ApprovalRejection, Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState};
 
@@ -36,6 +36,10 @@ impl Command for ForgetAgent {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         let Self { agent: uid, fence } = *self;
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
+        // The agent could return without the labels that operators have given it.
+        if let Some(objection) = fleet.objections_to_labels(agent, fleet.token_labels(uid)).into_iter().next() {
+            return Err(ApprovalRejection::LabelsProtected(objection.group).into());
+        }
         if let Some(current) = fleet.valid_session(agent) {
             if fence != Some(current.fence) {
                 return Err(Rejection::AgentConnected(uid));

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection,
-    StageScope, StagedPlan, Target, Team, TemporaryPart, Token, Version,
+    Action, Approval, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding,
+    Selection, StageScope, StagedPlan, Target, Team, TemporaryPart, Token, Version,
 };
 
 impl From<&Group> for Json {
     fn from(group: &Group) -> Self {
         let [next, settled] = [group.next(), group.settled.as_ref()].map(Self::or_null);
         let assignment = group.assigned.as_ref().map(|_| Self::object([("next", next), ("settled", settled)]));
-        let object = Self::object([
+        let mut object = Self::object([
             ("addresses", Self::List(group.addresses.iter().map(Self::from).collect())),
             ("assignment", Self::or_null(assignment)),
             ("plan", Self::or_null(group.plan.as_deref())),
@@ -25,6 +25,14 @@ impl From<&Group> for Json {
             ("selector", Self::from(&group.selector.source)),
             ("telemetry", Self::from(group.telemetry)),
         ]);
+        let approval = match group.approval {
+            Approval::None => None,
+            Approval::Destinations => Some("destinations"),
+            Approval::Always => Some("always"),
+        };
+        if let Self::Object(fields) = &mut object {
+            fields.extend(approval.map(|name| ("approval", Self::from(name))));
+        }
         let object = object.with_team(group.team.as_ref()).with_list("teams", group.teams.iter().map(Self::from));
         object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))
     }

@@ -7,6 +7,7 @@
 //! - All sessions become invalid, and every agent is asked for its full state.
 //! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
 //! - Open rollouts are paused, and agents that have moved on to another configuration keep it.
+//! - Open change requests are outdated, because they may have been rejected since.
 //! - Invitations are removed, and so are the rows of the tables that are declared with `on_restore: clear`.
 
 use std::sync::Arc;
@@ -97,6 +98,7 @@ impl Fleet {
         reset(self, &mut cx);
         self.remove_other_node_tokens(&mut cx, restore.node);
         self.end_invitations(&mut cx);
+        self.close_lapsed_requests(&mut cx);
         self.end_agent_sessions(&mut cx, restore.backup_at);
         self.end_uncertain_deliveries(&mut cx);
         self.hold_after_restore(&mut cx);

@@ -12,7 +12,7 @@ use crate::fleet::teams::check_same_team;
 use crate::fleet::{Fleet, check_variables_size, limit_reached};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Admission, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
+use crate::records::{Admission, Approval, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
 use crate::selector::Selector;
 
 impl Fleet {
@@ -59,6 +59,7 @@ impl Fleet {
         group.priority = put.priority.unwrap_or(group.priority);
         group.pace = put.pace.unwrap_or(group.pace);
         group.plan = put.plan.clone().unwrap_or(group.plan);
+        group.approval = put.approval.unwrap_or(group.approval);
         group.variables = put.variables.clone().unwrap_or(group.variables);
         group.telemetry = put.telemetry.unwrap_or(group.telemetry);
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
@@ -273,6 +274,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         priority: 0,
         pace: Pace::SlowStart,
         plan: None,
+        approval: Approval::None,
         variables: Variables::new(),
         telemetry: renamed.is_some_and(|old| old.telemetry),
         addresses: Vec::new(),

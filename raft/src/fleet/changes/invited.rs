@@ -20,7 +20,8 @@ impl Fleet {
         };
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
         let invitation = self.regions.invitations.get(name).filter(|it| it.grant == Grant::Rollouts);
-        let invitation = invitation.filter(|_| change.now.is_none()).ok_or_else(not_granted)?;
+        let invitation =
+            invitation.filter(|_| change.now.is_none() && change.emergency.is_none()).ok_or_else(not_granted)?;
         let mut touched = change.replaces.clone();
         for edit in edits {
             if let Edit::Steer { rollout, command } = edit {
@@ -95,6 +96,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 priority: None,
                 pace: None,
                 plan: None,
+                approval: None,
                 variables: None,
                 telemetry: None,
                 addresses: None,

@@ -50,17 +50,29 @@ impl Command for Change {
     type Output = Changed;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Changed, Rejection> {
-        if self.basis.is_some_and(|basis| basis < fleet.meta.last_change) {
-            return Err(Rejection::ChangeOutdated);
+        let mut copy_cx = cx.clone();
+        let (mut copy, changed) = fleet.try_change(&mut copy_cx, self)?;
+        if !cx.is_rehearsal {
+            copy.enforce_approval(&mut copy_cx, self, fleet)?;
+            copy.close_lapsed_requests(&mut copy_cx);
         }
-        let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
-        let changed = copy.perform_change(&mut copy_cx, self, fleet)?;
         (*fleet, *cx) = (copy, copy_cx);
         Ok(changed)
     }
 }
 
 impl Fleet {
+    /// Returns a copy of the fleet with a change applied, whether it needs approval or not. `cx` must be a copy too.
+    pub(super) fn try_change(&self, cx: &mut Context<'_>, change: &Change) -> Result<(Self, Changed), Rejection> {
+        if change.basis.is_some_and(|basis| basis < self.meta.last_change) {
+            return Err(Rejection::ChangeOutdated);
+        }
+        let mut copy = self.clone();
+        let changed = copy.perform_change(cx, change, self)?;
+        copy.append_audit_record(cx);
+        Ok((copy, changed))
+    }
+
     /// Applies a change to this copy of the fleet `before`. After an error, the copy must be discarded.
     fn perform_change(&mut self, cx: &mut Context<'_>, change: &Change, before: &Self) -> Result<Changed, Rejection> {
         let mut edits: Vec<&Edit> = before.staged_edits_of(change)?.into_iter().chain(&change.edits).collect();

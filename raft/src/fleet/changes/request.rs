@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::ids::{ConfigHash, ReleaseId, RolloutId};
 use crate::proposal::{CreateVersion, Proposal};
-use crate::records::{ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
+use crate::records::{Approval, ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
 /// Edits that take effect together or not at all.
@@ -29,6 +29,11 @@ pub struct Change {
     pub expected_drop: Option<ExpectedDrop>,
     /// The invited cluster that makes the change. It can only start rollouts, and steer those that it controls.
     pub cluster: Option<Arc<str>>,
+    /// The groups whose new files the proposer has read, and found to send data to no new place. Any other group with
+    /// [`Approval::Destinations`] needs approval for new files.
+    pub keeps_destinations: Vec<Arc<str>>,
+    /// An administrator's reason to make the change without approval, at most 512 bytes. The proposer checks the role.
+    pub emergency: Option<Arc<str>>,
 }
 
 /// One part of a change. New variants must be added at the end.
@@ -111,6 +116,8 @@ pub struct PutGroup {
     pub pace: Option<Pace>,
     /// The standing plan, or `Some(None)` to remove it.
     pub plan: Option<Option<Arc<StagedPlan>>>,
+    /// The changes that need approval; none in a new group.
+    pub approval: Option<Approval>,
     /// All variables. They reach agents only through `assign`.
     pub variables: Option<Variables>,
     /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even

@@ -48,8 +48,17 @@ impl Change {
     ///
     /// # Errors
     /// If the change needs more than [`CHANGE_PARTS_MAX`] parts.
-    pub fn split(mut self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
-        if encoded_bytes(&self) <= ENTRY_BYTES_MAX {
+    pub fn split(self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
+        self.split_beside(0, id)
+    }
+
+    /// Like [`Self::split`], for a change that shares its entry with `other_bytes`.
+    pub(in crate::fleet) fn split_beside(
+        mut self,
+        other_bytes: usize,
+        id: u128,
+    ) -> Result<(Vec<StageEdits>, Self), Rejection> {
+        if encoded_bytes(&self) + other_bytes <= ENTRY_BYTES_MAX {
             return Ok((Vec::new(), self));
         }
         let (mut parts, mut room) = (Vec::<StageEdits>::new(), 0);

@@ -82,6 +82,22 @@ impl GroupIndex {
     }
 }
 
+impl Group {
+    /// Returns `true` unless it is certain that this group takes no agent that `other` selects, now or in future.
+    pub(in crate::fleet) fn may_take_from(&self, other: &Self) -> bool {
+        let shares_a_team = [(self, other), (other, self)].iter().any(|(one, other)| other.admits(one.team.as_ref()));
+        let (own, others) = (self.selector.expr(), other.selector.expr());
+        rank(self) < rank(other) && shares_a_team && !excludes(own, others) && !excludes(others, own)
+    }
+}
+
+/// Returns `true` if the values that `one` requires are enough to make `other` false.
+fn excludes(one: &Expr, other: &Expr) -> bool {
+    alternatives(one)
+        .iter()
+        .all(|required| other.fails(&|term| required.get(&term.key).map(|value| term.test.holds(Some(value)))))
+}
+
 fn rank(group: &Group) -> Rank {
     (Reverse(group.priority), group.selector.is_everyone(), Arc::clone(&group.name))
 }

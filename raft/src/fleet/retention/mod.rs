@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::context::Context;
 use super::limits::{BODY_PARTS_MAX, KEY_KEPT_MS};
 use super::{Fleet, first};
-use crate::ids::{DispatchId, InstanceUid};
+use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 
@@ -61,6 +61,8 @@ pub enum Retention {
         /// Removes only bodies whose first part has this log index or a lower one.
         until_index: u64,
     },
+    /// Records the end of change requests that have expired or are outdated, and removes old ones.
+    ChangeRequests,
 }
 
 impl Command for Retention {
@@ -77,6 +79,7 @@ impl Command for Retention {
             Retention::RetireDispatches { dispatches } => fleet.retire_dispatches(cx, dispatches),
             Retention::ExpireKeys => Ok(fleet.expire_idempotency_keys(cx)),
             Retention::DropStaged { until_index } => Ok(fleet.drop_staged_bodies(cx, *until_index)),
+            Retention::ChangeRequests => Ok(fleet.sweep_requests(cx)),
         }
     }
 }
@@ -98,10 +101,8 @@ impl Fleet {
     /// was uploaded but no version uses it.
     fn drop_staged_bodies(&mut self, cx: &mut Context<'_>, until_index: u64) -> Removal {
         let mut count = 0;
-        while let Some((index, hash)) = first(&self.derived.staged) {
-            if index > until_index {
-                break;
-            }
+        let due: Vec<_> = self.unwanted_uploads().take_while(|(index, _)| *index <= until_index).collect();
+        for (_, hash) in due {
             if cx.rows_left() < BODY_ROWS {
                 return Removal { count, more: true };
             }
@@ -117,9 +118,15 @@ impl Fleet {
         self.idempotency_keys.get(&key).map(|row| row.at)
     }
 
-    /// The log index of the oldest uploaded body that no version uses.
+    /// The log index of the oldest uploaded body that no version uses, and no change request waits to use.
     pub fn oldest_staged_index(&self) -> Option<u64> {
-        first(&self.derived.staged).map(|(index, _)| index)
+        self.unwanted_uploads().next().map(|(index, _)| index)
+    }
+
+    /// Iterates over such bodies with their log indices, oldest first.
+    fn unwanted_uploads(&self) -> impl Iterator<Item = (u64, ConfigHash)> {
+        let requested = self.requested_bodies();
+        (&self.derived.staged).into_iter().copied().filter(move |(_, hash)| !requested.contains(hash))
     }
 }
 

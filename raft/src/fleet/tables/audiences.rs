@@ -48,6 +48,7 @@ macro_rules! audiences {
 audiences! {
     Team: it => Audience::Team(&it.name),
     AgentRecord: it => Audience::private(it.team()),
+    ChangeRequest: it => Audience::private(it.team.as_ref()),
     Dispatch: it => Audience::private(it.team.as_ref()),
     Enrollment: it => Audience::private(team_in(&it.labels)),
     EnrollmentToken: it => Audience::private(it.team()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
+use crate::ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
 
 /// A field of a row key.
 pub(super) trait Key: Sized {
@@ -51,5 +51,6 @@ fixed_size! {
     ConfigHash: |Self(hash)| hash, Self;
     NodeId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));
     DispatchId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));
+    ChangeRequestId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));
     RolloutId: |Self(id)| id.to_be_bytes(), |array| Self(u64::from_be_bytes(array));
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::containers::{Keyless, OnDisk, Required, Single, Table};
-use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
+use crate::ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
 use crate::proposal::StageEdits;
 use crate::records::*;
 
@@ -105,6 +105,8 @@ declare::tables! {
     41 outbox: Single<Outbox> as Outbox, parts: 5;
     /// A loss of data that has been announced and has not ended.
     42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
+    /// A change request.
+    43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 200;
 }
 
 /// Describes the rows of one table.

@@ -22,6 +22,13 @@ impl Fleet {
         fleet
     }
 
+    /// Returns the fleet without the lens of a team.
+    pub(super) fn whole(&self) -> Self {
+        let mut fleet = self.clone();
+        fleet.set_scope(None);
+        fleet
+    }
+
     /// Returns the team to which the fleet is [narrowed](Self::narrowed).
     pub fn scope(&self) -> Option<&Arc<str>> {
         self.teams.scope()

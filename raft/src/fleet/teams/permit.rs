@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::fleet::Fleet;
 use crate::ids::{DispatchId, InstanceUid, RolloutId};
-use crate::outcome::Rejection;
+use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Edit, Proposal};
 use crate::records::Target;
 
@@ -37,6 +37,10 @@ impl Permit<'_> {
             | Proposal::CreateToken(_)
             | Proposal::CreateEnrollmentToken(_) => Ok(()),
             Proposal::Change(change) => self.change(change),
+            Proposal::RequestChange(it) => self.change(&it.change),
+            Proposal::DecideRequest(it) => {
+                require(own.change_request(it.id).is_some(), || ApprovalRejection::UnknownRequest(it.id).into())
+            }
             Proposal::CreateVersion(it) => self.writable_configuration(&it.configuration),
             Proposal::DeleteConfiguration(it) => {
                 self.configuration(&it.name).and_then(|()| self.writable_configuration(&it.name))

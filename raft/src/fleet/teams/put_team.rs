@@ -55,6 +55,7 @@ impl Command for PutTeam {
 fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
     let own = fleet.narrowed(name);
     own.rollouts.values().next().is_some()
+        || own.change_requests(None).next().is_some()
         || own.dispatches.values().next().is_some()
         || own.quarantines.values().any(|row| row.team().is_some())
 }

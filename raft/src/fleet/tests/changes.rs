@@ -2,6 +2,7 @@
 //!
 //! The tests play the parts of the operator, the planner and the agents. Version `n` of `edge` has `hash(n)`.
 
+mod approval;
 mod atomicity;
 mod invited;
 mod moves;

@@ -86,8 +86,18 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 8] =
-    ["ByOperator", "ChangeRegion", "DeleteTeam", "NextFeature", "NoteBackup", "NoteSilence", "PutTeam", "StreamLogs"];
+const UNCOUNTED_KINDS: [&str; 10] = [
+    "ByOperator",
+    "ChangeRegion",
+    "DecideRequest",
+    "DeleteTeam",
+    "NextFeature",
+    "NoteBackup",
+    "NoteSilence",
+    "PutTeam",
+    "RequestChange",
+    "StreamLogs",
+];
 
 /// The kinds of system proposals that can leave an audit record. Every kind that operators propose must leave one.
 const AUDITED_SYSTEM_KINDS: &[&str] = &[

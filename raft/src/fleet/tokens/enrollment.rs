@@ -9,13 +9,14 @@ use std::sync::Arc;
 use ampora_time::DeadlineTime;
 
 use crate::effect::Effect;
+use crate::fleet::agents::node_batch::enroll::replace_token_labels;
 use crate::fleet::context::Context;
 use crate::fleet::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
 use crate::fleet::retention::never_configured;
 use crate::fleet::{Fleet, first};
 use crate::ids::InstanceUid;
 use crate::outcome::EnrollmentRefusal;
-use crate::records::{Enrollment, EnrollmentToken, team_in};
+use crate::records::{AgentRecord, Enrollment, EnrollmentToken, team_in};
 
 /// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.
@@ -64,6 +65,9 @@ impl Fleet {
         if is_bound && !is_same_token || self.would_change_team(agent, token) {
             return refused(EnrollmentRefusal::Foreign);
         }
+        if self.would_need_approval(agent, token) {
+            return refused(EnrollmentRefusal::NeedsApproval);
+        }
         if !has_record && self.agent_records_len() >= limits.agents as usize {
             return refused(EnrollmentRefusal::AgentLimit);
         }
@@ -98,6 +102,19 @@ impl Fleet {
             let of_old_token = self.enrollments.get(&uid).and_then(|old| team_in(&old.labels));
             let kept = agent.team().filter(|team| Some(*team) != of_old_token);
             token.team().or(kept) != agent.team()
+        })
+    }
+
+    /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.
+    fn would_need_approval(&self, uid: InstanceUid, token: &EnrollmentToken) -> bool {
+        self.agent(uid).is_some_and(|agent| {
+            let mut enrolled = AgentRecord::clone(agent);
+            replace_token_labels(
+                &mut enrolled,
+                self.enrollments.get(&uid).map_or(&[], |old| &old.labels),
+                &token.labels,
+            );
+            !self.objections_to_labels(agent, &enrolled.server_labels).is_empty()
         })
     }
 

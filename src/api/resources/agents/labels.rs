@@ -23,7 +23,7 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
-use crate::http::run_change::{Ran, run_change};
+use crate::http::run_change::{NotMade, Ran, run_change};
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(super) async fn put_labels(
@@ -31,7 +31,7 @@ pub(super) async fn put_labels(
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
     write: WriteRequest,
-) -> Result<Json<Agent>, Problem> {
+) -> Result<Json<Agent>, NotMade> {
     let labels = validate(write.json()?)?;
     set_labels(&api, &uid, query, &write, labels).await
 }
@@ -42,7 +42,7 @@ pub(super) async fn delete_labels(
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
     write: WriteRequest,
-) -> Result<Json<Agent>, Problem> {
+) -> Result<Json<Agent>, NotMade> {
     set_labels(&api, &uid, query, &write, BTreeMap::new()).await
 }
 
@@ -53,7 +53,7 @@ async fn set_labels(
     query: LabelsQuery,
     write: &WriteRequest,
     mut labels: BTreeMap<Arc<str>, Arc<str>>,
-) -> Result<Json<Agent>, Problem> {
+) -> Result<Json<Agent>, NotMade> {
     let uid = parse_uid(uid)?;
     if write.caller.role == Role::Viewer {
         refuse_guesses(&labels)?;
@@ -63,7 +63,8 @@ async fn set_labels(
         keep_team(&api.backend.view(), uid, &mut labels)?;
     }
     let edit = Edit::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
-    let query = ChangeQuery { dry_run: query.dry_run, max_affected: query.max_affected, ..ChangeQuery::default() };
+    let LabelsQuery { dry_run, max_affected, comment, emergency } = query;
+    let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
         Ran::Tried(planned, ()) => Agent {

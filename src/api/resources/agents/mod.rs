@@ -117,7 +117,7 @@ fn routes() -> Vec<Route> {
         Route::write(FORGET_AGENT, OPERATOR, forget::forget)
             .description("The agent must be disconnected. Its history is retained.")
             .returns(204, "The agent was forgotten")
-            .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::InvalidParameter]),
+            .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::ApprovalRequired, Code::InvalidParameter]),
         labels_route(Route::change(PUT_LABELS, labels::put_labels))
             .description(
                 "Server labels override reported labels with the same key. At most 32 are allowed. \
@@ -146,6 +146,7 @@ fn labels_route(route: Route) -> Route {
     route
         .returns(200, "The updated agent, or a preview with `dry_run`")
         .errors(&[Code::AgentNotFound, Code::TooManyAffected])
+        .with_approval()
 }
 
 /// Prevents viewers from selecting by redacted labels. With glob patterns, a viewer could otherwise guess their values

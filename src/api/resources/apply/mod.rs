@@ -22,7 +22,7 @@ use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{Plannable, Ran, run_change};
+use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
 use crate::resources::configurations::delete_configuration;
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
@@ -44,6 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
                 "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}}},
             }))
             .returns(200, "The changes that were made, or the plan with `dry_run`")
+            .with_approval()
             .errors(&[
                 Code::BodyIncomplete,
                 Code::ComponentsMissing,
@@ -74,17 +75,18 @@ async fn apply(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     request: Request,
-) -> Result<Json<ApplyResult>, Problem> {
+) -> Result<Json<ApplyResult>, NotMade> {
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let write = WriteRequest::receive(request, &api, bytes_max).await?;
     let state: ApplyRequest = write.json()?;
     if state.prune && state.configurations.is_empty() && state.groups.is_empty() {
         let detail = "nothing is listed, so pruning would delete everything";
-        return Err(Problem::at(Code::ValidationFailed, "/prune", detail));
+        return Err(Problem::at(Code::ValidationFailed, "/prune", detail).into());
     }
     let selectors = state.groups.iter().flat_map(|(name, group)| group_selectors(group, &format!("/groups/{name}")));
     let selectors = selectors.collect();
     authorize_change(&api, selectors, write.caller.role).await?;
+    let query = query.with_emergency(state.emergency.clone());
     let declared = Declared { query: query.with_plan_overrides(state.now.clone(), state.replaces.clone()), state };
     let (effect, result) = match run_change(&api, &write, &declared, declared.query.is_dry_run()).await? {
         Ran::Tried(planned, result) => (planned.effect, ApplyResult { dry_run: true, ..result }),

@@ -16,7 +16,7 @@ use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{Plannable, Ran, run_change};
+use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
 
 pub(super) fn route() -> Route {
     Route::change(ROLL_OUT_CONFIGURATION, roll_out)
@@ -27,6 +27,7 @@ pub(super) fn route() -> Route {
         )
         .example(json!({}))
         .returns(200, "The groups and the effect")
+        .with_approval()
         .errors(&[
             Code::ComponentsMissing,
             Code::ConfigurationNotFound,
@@ -67,7 +68,7 @@ async fn roll_out(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Json<MovedGroups>, Problem> {
+) -> Result<Json<MovedGroups>, NotMade> {
     let NewestRollout { allow_missing, expected_drop } = write.json()?;
     let mut request = RequestedChange::new(Vec::new(), &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = OnMissing::of(allow_missing);

@@ -14,6 +14,7 @@ use ampora_rest::summary::FleetSummary;
 use serde_json::json;
 
 use crate::Api;
+use crate::http::approval::state_name;
 use crate::http::backend::{Now, Progress, RaftStatus, View};
 use crate::resources::agents::faults::FaultCache;
 use crate::resources::cluster;
@@ -89,6 +90,7 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
     has_unlogged_changes |= !builder.events.is_empty();
     builder.add_configuration_events();
     builder.add_group_events();
+    builder.add_request_events();
     for mut change in agent_changes {
         change.component = api.state::<FaultCache>().get(&change.agent.record);
         change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid));
@@ -201,6 +203,14 @@ impl BatchBuilder<'_> {
         }
         for record in changed_rollouts {
             self.add(LiveKind::RolloutChanged, &rollouts::rollout_body(new, record, now));
+        }
+    }
+
+    fn add_request_events(&mut self) {
+        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        for request in new.changed_requests(old).into_iter().filter_map(|id| new.change_request(id)) {
+            let state = state_name(request.decision.as_ref().map(|decision| decision.ending));
+            self.add(LiveKind::ChangeRequestChanged, &json!({"id": request.id.to_string(), "state": state}));
         }
     }
 

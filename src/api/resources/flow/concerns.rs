@@ -66,6 +66,7 @@ impl Losses<'_> {
             groups,
             since: rfc3339(self.by_signal.values().map(|loss| loss.since).min().unwrap_or_default()),
             filter: Some(filter),
+            change_request: None,
             region: None,
         }
     }

@@ -21,7 +21,7 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
-use crate::http::run_change::{Ran, run_change};
+use crate::http::run_change::{NotMade, Ran, run_change};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
 /// `PUT /groups/{name}`.
@@ -30,18 +30,19 @@ pub(super) async fn put(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let name = validate_name(&name, "/path/name")?;
     let mut body: PutGroup = write.json()?;
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
     let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
+    let query = query.with_emergency(body.emergency.take());
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
     let mut request = RequestedChange::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
-    group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
 /// `DELETE /groups/{name}`: deletes a group. Its agents move to the next group that matches them.
@@ -50,7 +51,7 @@ pub(super) async fn delete(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let name: Arc<str> = name.into();
     let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?;
@@ -69,25 +70,25 @@ pub(super) async fn lift(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
     let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
-    group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
 /// `POST /groups/{name}/revert`: returns all members to an earlier release at once.
 pub(super) async fn revert(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
-    QueryParams(RevertQuery { dry_run, max_affected, to }): QueryParams<RevertQuery>,
+    QueryParams(RevertQuery { dry_run, max_affected, to, comment, emergency }): QueryParams<RevertQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let to = to.map(|text| parse_target(&api, &name, &text)).transpose()?;
     let edit = Edit::Revert { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
-    let query = ChangeQuery { dry_run, max_affected, ..ChangeQuery::default() };
+    let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
-    group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
 /// Parses `NAME@NUMBER`, or the `NUMBER` of a version of the group's configuration.

@@ -1,6 +1,7 @@
 //! The API representation of groups.
 
 use ampora_base::timestamp::rfc3339;
+use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_version, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
@@ -34,6 +35,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         name: group.name.clone(),
         next: group.next().map(group_version),
         pace: pace_name(group.pace),
+        approval: approval_name(group.approval),
         parts: parts_body(group),
         plan: group.plan.as_deref().map(plan_body),
         previous: group.previous.as_ref().map(group_version),

@@ -45,6 +45,7 @@ fn routes() -> Vec<Route> {
             .returns(200, "The updated group, or a preview with `dry_run`")
             .returns(201, "The new group")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
             .errors(&[
                 Code::ComponentsMissing,
                 Code::NameTaken,
@@ -59,7 +60,8 @@ fn routes() -> Vec<Route> {
         describe_change(Route::change(DELETE_GROUP, change::delete))
             .description("Its agents move to the next matching group.")
             .response::<DeleteDryRun>(200, "With `dry_run`, the effect")
-            .returns(204, "The resource was deleted"),
+            .returns(204, "The resource was deleted")
+            .with_approval(),
         Route::new(PREVIEW_GROUP, VIEWER, preview::preview)
             .description(
                 "Evaluates the current group, or the change given in the query. The group need not \
@@ -113,6 +115,7 @@ fn rollback_routes() -> Vec<Route> {
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
             .errors(&[Code::NothingQuarantined, Code::SecretHost]),
         describe_change(Route::change(REVERT_GROUP, change::revert))
             .description(
@@ -121,6 +124,7 @@ fn rollback_routes() -> Vec<Route> {
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
             .errors(&[
                 Code::ConfigurationNotFound,
                 Code::NothingToRevert,

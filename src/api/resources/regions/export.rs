@@ -107,6 +107,7 @@ pub(crate) async fn start_rollout(
     let number = version.number;
     (rollout.configuration.version, rollout.max_affected) = (Some(number), query.max_affected);
     (rollout.now, rollout.replaces) = (query.now.clone(), query.replaces.clone());
+    rollout.emergency.clone_from(&query.emergency);
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));
     let send = |files| {

@@ -33,7 +33,7 @@ use crate::http::auth::grant::InvitedCluster;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::run_change::{Plannable, run_change, stage_files};
+use crate::http::run_change::{NotMade, Plannable, run_change, stage_files};
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -46,13 +46,14 @@ pub(crate) async fn import(
     invited: InvitedCluster,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let ExportedRollout { rollout, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     let query = query.with_plan_overrides(rollout.now.clone(), rollout.replaces.clone());
+    let query = query.with_emergency(rollout.emergency.clone());
     if query.max_affected.is_none() && !query.is_dry_run() {
         let detail = "a rollout in another region needs max_affected";
-        return Err(Problem::at(Code::ValidationFailed, "/max_affected", detail));
+        return Err(Problem::at(Code::ValidationFailed, "/max_affected", detail).into());
     }
     let query = query.with_max_affected(invited.invitation.max_affected.map(|max| max as usize));
     let start = to_edit(&rollout, api.backend.now().wall_time)?;
@@ -66,7 +67,7 @@ pub(crate) async fn import(
     let mut import =
         Import { invited, query, start, expected_drop: rollout.expected_drop, configuration, hash, new_version: None };
     let Some(encoded) = files else {
-        return start_response(&api, run_change(&api, &write, &import, import.query.is_dry_run()).await?).await;
+        return Ok(start_response(&api, run_change(&api, &write, &import, import.query.is_dry_run()).await?).await?);
     };
     api.backend.read_barrier().await?;
     let (version, files) = import.read_version(&api.backend.view().fleet, &encoded, comment).await?;
@@ -76,7 +77,7 @@ pub(crate) async fn import(
         stage_files(&api, &write, version.hash, &files).await?;
         write.submit_audited_step(&api, version.into()).await?;
     }
-    start_response(&api, tried).await
+    Ok(start_response(&api, tried).await?)
 }
 
 /// The request of an invited cluster for a rollout.
@@ -153,13 +154,19 @@ impl Plannable for Import {
         };
         let assign = Assign::version(Arc::clone(&self.configuration), number);
         request.change.edits.push(Edit::PutGroup(PutGroup { assign, ..self.start.clone() }));
-        Ok((context.plan(view, request).await?, ()))
+        let planned = context.plan(view, request).await?;
+        // Nothing tells whether the operator of another cluster is also a person of this one, who could then approve.
+        if let Some(objection) = planned.effect.approval.first() {
+            let detail = format!("{}, and only a local operator can request approval", objection.text);
+            return Err(Problem::at(Code::RegionForbidden, "/group", detail));
+        }
+        Ok((planned, ()))
     }
 }
 
 /// Refuses a plan that weakens the checks of this cluster, and selectors that would reveal redacted labels.
 fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Result<(), Problem> {
-    if query.now.is_some() {
+    if query.now.is_some() || query.emergency.is_some() {
         return Err(Problem::at(Code::RegionForbidden, "/now", "another cluster cannot declare an emergency"));
     }
     if allow_missing {

@@ -69,6 +69,7 @@ fn start_route() -> Route {
         .returns(201, "The new rollout")
         .response_header("Location", "The path of the rollout.")
         .response::<RolloutPreview>(200, "With `dry_run`, the agents of each stage")
+        .with_approval()
         .errors(&[
             Code::ComponentsMissing,
             Code::ConfigurationNotFound,

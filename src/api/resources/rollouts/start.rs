@@ -16,7 +16,7 @@ use super::current_body;
 use crate::Api;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::run_change::{Ran, run_change};
+use crate::http::run_change::{NotMade, Ran, run_change};
 use crate::resources::regions;
 use crate::resources::secret_guessing::{authorize_change, stage_selectors};
 
@@ -25,17 +25,18 @@ pub(super) async fn start(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, Problem> {
+) -> Result<Response, NotMade> {
     let form: NewRollout = write.json()?;
     let query = query.with_max_affected(form.max_affected).with_plan_overrides(form.now.clone(), form.replaces.clone());
+    let query = query.with_emergency(form.emergency.clone());
     let start = plan::to_edit(&form, api.backend.now().wall_time)?;
     let mut request = RequestedChange::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {
-        return regions::start_rollout(&api, &region, form, query, &write).await;
+        return Ok(regions::start_rollout(&api, &region, form, query, &write).await?);
     }
     authorize_change(&api, stage_selectors(form.stages.as_deref().unwrap_or_default(), ""), write.caller.role).await?;
     request.safeguards.on_missing = OnMissing::of(form.allow_missing);
-    start_response(&api, run_change(&api, &write, &request, query.is_dry_run()).await?).await
+    Ok(start_response(&api, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
 /// Responds with the rollout that has started, or with its preview.

@@ -11,7 +11,7 @@ use super::{body_in, current_body, parse_id, rollout_body};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::run_change::{Ran, run_change};
+use crate::http::run_change::{NotMade, Ran, run_change};
 
 /// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
 pub(super) async fn pause(
@@ -47,7 +47,7 @@ pub(super) async fn rollback(
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<RollbackQuery>,
     write: WriteRequest,
-) -> Result<Json<Rollout>, Problem> {
+) -> Result<Json<Rollout>, NotMade> {
     let id = parse_id(&id)?;
     let request =
         RequestedChange { change: change(&write, id, RolloutCommand::RollBack), ..RequestedChange::default() };

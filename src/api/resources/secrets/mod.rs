@@ -33,7 +33,7 @@ use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
-use crate::http::run_change::{Plannable, Ran, run_change};
+use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "secrets",
@@ -55,6 +55,7 @@ fn routes() -> Vec<Route> {
             .example(json!({"value": "an example key", "hosts": ["otlp.example.com"]}))
             .returns(200, "The updated secret, or a preview with `dry_run`")
             .returns(201, "The new secret")
+            .with_approval()
             .errors(&[
                 Code::InvalidParameter,
                 Code::RolloutOpen,
@@ -109,7 +110,7 @@ async fn put(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     mut write: WriteRequest,
-) -> Result<(StatusCode, Json<rest::Secret>), Problem> {
+) -> Result<(StatusCode, Json<rest::Secret>), NotMade> {
     let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
     let body: rest::PutSecret = write.json().map_err(|problem| {
         // The parser's message may quote the value.
@@ -144,7 +145,7 @@ async fn delete(
     PathParams(name): PathParams<String>,
     QueryParams(SecretQuery { team }): QueryParams<SecretQuery>,
     write: WriteRequest,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, NotMade> {
     run_change(&api, &write, &RequestedChange::from(Edit::DeleteSecret { name: name.into(), team }), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -9,7 +9,7 @@ use ampora_flow::Verdict;
 use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{Group, Rollout, RolloutState};
+use ampora_raft::records::{ChangeRequest, Group, Rollout, RolloutState};
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_time::WallTime;
 use ampora_view::redact;
@@ -21,6 +21,8 @@ use crate::resources::notifications;
 const CONCERNS_MAX: usize = 50;
 /// The maximum number of quarantines and paused rollouts in a summary.
 const GROUP_CONCERNS_MAX: usize = 25;
+/// The maximum number of change requests in a summary, and of the groups that one of them names.
+const REQUEST_CONCERNS_MAX: usize = 10;
 /// The maximum number of failing notifications in a summary.
 const NOTIFICATION_CONCERNS_MAX: usize = 5;
 
@@ -60,7 +62,8 @@ pub(super) fn concerns(
     });
     let quarantines = fleet.groups(None).filter_map(|group| of_quarantine(fleet, group));
     let pauses = fleet.open_rollouts().filter_map(|rollout| of_paused_rollout(rollout));
-    let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
+    let requests = fleet.open_requests(fleet.deadline_time(now.fleet_time)).take(REQUEST_CONCERNS_MAX);
+    let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX).chain(requests.map(|it| of_request(it)));
     let candidates = no_quorum
         .into_iter()
         .chain(node_concerns)
@@ -89,6 +92,7 @@ pub(super) fn warning(code: ConcernCode, text: String, since: WallTime) -> Conce
         groups: Vec::new(),
         since: rfc3339(since),
         filter: None,
+        change_request: None,
         region: None,
     }
 }
@@ -134,6 +138,16 @@ fn of_paused_rollout(rollout: &Rollout) -> Option<Concern> {
             },
         }
     })
+}
+
+fn of_request(request: &ChangeRequest) -> Concern {
+    let text = format!("Change request {} waits for approval", request.id);
+    Concern {
+        message: Some(Arc::clone(&request.account.title)),
+        groups: request.groups.iter().take(REQUEST_CONCERNS_MAX).cloned().collect(),
+        change_request: Some(request.id.to_string()),
+        ..warning(ConcernCode::ChangeRequest, text, request.requested_at)
+    }
 }
 
 fn of_agents(problem: SharedProblem) -> Concern {

@@ -59,6 +59,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             .map(|condition| (condition.to_string(), index.count_config(*condition)))
             .collect(),
         rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
+        change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
         cluster: ClusterSummary {
             name: api.cluster_name(fleet),
             quorum: status.quorum,
@@ -75,8 +76,9 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
 
 /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
 pub(crate) fn differ(one: &FleetSummary, other: &FleetSummary) -> bool {
-    let [own_totals, other_totals] =
-        [one, other].map(|summary| (&summary.agents, &summary.config, &summary.rollouts, &summary.cluster));
+    let [own_totals, other_totals] = [one, other].map(|summary| {
+        (&summary.agents, &summary.config, &summary.rollouts, summary.change_requests, &summary.cluster)
+    });
     let [own_concerns, other_concerns] =
         [one, other].map(|summary| summary.attention.iter().map(attention::compared_fields));
     own_totals != other_totals || own_concerns.ne(other_concerns)

@@ -36,12 +36,21 @@ pub(super) struct Objects {
     rollout: String,
     token: String,
     enrollment_token: String,
+    change_request: String,
 }
 
 impl Objects {
     pub(super) fn missing() -> Self {
-        let [dispatch, rollout, token, enrollment_token] = ["99999"; 4].map(str::to_owned);
-        Self { name: "missing", uid: InstanceUid::from_u128(99), dispatch, rollout, token, enrollment_token }
+        let [dispatch, rollout, token, enrollment_token, change_request] = ["99999"; 5].map(str::to_owned);
+        Self {
+            name: "missing",
+            uid: InstanceUid::from_u128(99),
+            dispatch,
+            rollout,
+            token,
+            enrollment_token,
+            change_request,
+        }
     }
 
     /// Replaces the parameters in the path of a route.
@@ -51,6 +60,7 @@ impl Objects {
             Some("rollouts") => self.rollout.as_str(),
             Some("tokens") => self.token.as_str(),
             Some("enrollment-tokens") => self.enrollment_token.as_str(),
+            Some("change-requests") => self.change_request.as_str(),
             Some("cluster" | "people") => "1",
             _ => "{id}",
         };
@@ -152,10 +162,13 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     let dispatch = post("/dispatches", json!({"action": {"restart": {}}, "target": {"agent": uid}})).await;
     let token = post("/tokens", json!({"name": name, "role": "viewer"})).await;
     let enrollment_token = post("/enrollment-tokens", json!({"name": name})).await;
-    let [dispatch, rollout, token, enrollment_token] =
-        [&dispatch["id"], &rollout, &token["id"], &enrollment_token["id"]]
+    let guarded = format!("/groups/{name}-guarded");
+    put(&guarded, json!({"selector": "env=none", "priority": -1, "approval": "always"})).await;
+    let request = put(&format!("{guarded}?comment={name}"), json!({"configuration": first})).await;
+    let [dispatch, rollout, token, enrollment_token, change_request] =
+        [&dispatch["id"], &rollout, &token["id"], &enrollment_token["id"], &request["id"]]
             .map(|id| id.as_str().map_or_else(|| id.to_string(), str::to_owned));
-    Objects { name, uid, dispatch, rollout, token, enrollment_token }
+    Objects { name, uid, dispatch, rollout, token, enrollment_token, change_request }
 }
 
 /// Reports bad health, files and components. The agent's history has one event from before it joined its team.

@@ -60,8 +60,8 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
     let uid = args.agent.uid(context).await?;
     let agent = context.client.call(SHOW_AGENT.at([&uid])).await?.body;
     let labels = apply_changes(&agent, args.changes)?;
-    let ChangeQuery { dry_run, max_affected, .. } = args.effect.query();
-    let query = LabelsQuery { dry_run, max_affected };
+    let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = args.effect.query();
+    let query = LabelsQuery { dry_run, max_affected, comment, emergency };
     context.show(&context.client.call(PUT_LABELS.at([&uid]).query(&query).body(&labels)).await?, LABEL_RESULT)
 }
 

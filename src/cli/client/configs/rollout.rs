@@ -32,7 +32,7 @@ const RESULT: Renderers<MovedGroups> =
 
 pub(super) async fn run(context: &CommandContext, args: RolloutArgs) -> Result<(), CliError> {
     let body = NewestRollout { allow_missing: args.allow_missing, expected_drop: args.drop.expected_drop() };
-    let query = args.overrides.query(args.effect);
+    let query = args.overrides.query(&args.effect);
     context.show(&context.client.call(ROLL_OUT_CONFIGURATION.at([&args.name]).query(&query).body(&body)).await?, RESULT)
 }
 

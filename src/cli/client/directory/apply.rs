@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use ampora_proto::config::BODY_BYTES_MAX;
 use ampora_rest::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
 use ampora_rest::changes::{ChangeQuery, Effect};
+use ampora_rest::client::CallError;
 use ampora_rest::configurations::NewVersion;
 use ampora_rest::problem::ProblemDetail;
 use serde_json::json;
@@ -19,6 +20,7 @@ use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
 use crate::client::cells::cell;
 use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
+use crate::client::change_requests;
 use crate::client::configs::upload;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
@@ -32,6 +34,7 @@ const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Arguments of `apply`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("comment", |arg| arg.help("Comment on new versions and for an approver, such as the commit")))]
 pub struct ApplyArgs {
     /// Directory with the folders `configurations` and `groups`
     #[arg(short = 'f', long = "from", value_name = "DIR", value_parser = parse_directory)]
@@ -45,9 +48,9 @@ pub struct ApplyArgs {
     overrides: OverrideArgs,
     #[command(flatten)]
     drop: DropArgs,
-    /// Comment on new versions, such as the commit
-    #[arg(long, value_name = "TEXT")]
-    comment: Option<String>,
+    /// If the change needs approval, wait until it is decided
+    #[arg(long)]
+    wait: bool,
     /// Accept empty files, which leave collectors without pipelines
     #[arg(long)]
     allow_empty: bool,
@@ -91,7 +94,12 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     body.planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
-    let response = context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await?;
+    let response = match context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await {
+        Err(ClientError::Call(CallError::NeedsApproval(request))) if args.wait => {
+            return change_requests::wait(context, *request).await;
+        }
+        result => result?,
+    };
     if context.output.is_human_readable() {
         print(&effect::text(&response.body.effect, Run::Real))?;
     }
@@ -142,7 +150,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
             let listed_type = types.get(content_types::relative(&args.directory, path));
             files.push(upload::new_file(file_name, path, &bytes, listed_type.map(String::as_str)));
         }
-        let comment = args.comment.clone().unwrap_or_default();
+        let comment = args.effect.comment.clone().unwrap_or_default();
         let version = NewVersion { files, comment, allow_empty: args.allow_empty, team: None };
         request_bytes += json!(version).to_string().len();
         if request_bytes > REQUEST_BYTES_MAX {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_collector::yaml::{self, SyntaxError};
+use ampora_rest::change_requests::Approval;
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, Group, Pace, Part, PutGroup};
 use ampora_rest::rollout_plans::GroupPlan;
@@ -38,6 +39,8 @@ pub(super) struct GroupFile {
     pace: Pace,
     #[serde(skip_serializing_if = "Option::is_none")]
     plan: Option<GroupPlan>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approval: Option<Approval>,
     #[serde(default = "off", skip_serializing_if = "is_off")]
     telemetry: Telemetry,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -94,7 +97,8 @@ impl GroupFile {
             let message = format!("the variable {name} has no value: write \"\" for an empty one");
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
-        Ok(GroupFile { plan: file.plan.map(without_defaults), ..file })
+        let approval = file.approval.filter(|approval| *approval != Approval::None);
+        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, ..file })
     }
 
     /// Describes a group. `old` is its previous file. A version stays pinned, and becomes so unless it `is_newest`.
@@ -117,6 +121,7 @@ impl GroupFile {
             parts: parts.collect(),
             pace: group.pace.clone(),
             plan: group.plan.clone().map(without_defaults),
+            approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
             telemetry: group.telemetry,
             addresses: group.addresses.clone(),
             variables: group
@@ -149,6 +154,7 @@ impl GroupFile {
             parts: Some(self.parts),
             pace: Some(self.pace),
             plan: Some(self.plan),
+            approval: self.approval,
             telemetry: Some(self.telemetry),
             addresses: Some(self.addresses),
             teams: Some(self.teams),

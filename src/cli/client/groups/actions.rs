@@ -127,18 +127,19 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
 
 /// Lifts a quarantine.
 pub(super) async fn lift(context: &CommandContext, args: LiftArgs) -> Result<(), CliError> {
-    let call = LIFT_QUARANTINE.at([&args.name]).query(&args.overrides.query(args.effect));
+    let call = LIFT_QUARANTINE.at([&args.name]).query(&args.overrides.query(&args.effect));
     let call = call.body(&Lift { expected_drop: args.drop.expected_drop() });
     context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
 }
 
 /// Returns a group to an earlier version.
 pub(super) async fn revert(context: &CommandContext, args: RevertArgs) -> Result<(), CliError> {
-    let ChangeQuery { dry_run, max_affected, .. } = args.effect.query();
+    let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = args.effect.query();
     if !args.effect.dry_run && !args.yes && args.to.is_none() && max_affected.is_none() {
         confirm_if_unassigned(context, &args.name).await?;
     }
-    let call = REVERT_GROUP.at([&args.name]).query(&RevertQuery { dry_run, max_affected, to: args.to });
+    let call =
+        REVERT_GROUP.at([&args.name]).query(&RevertQuery { dry_run, max_affected, to: args.to, comment, emergency });
     context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
 }
 
@@ -156,7 +157,7 @@ async fn confirm_if_unassigned(context: &CommandContext, name: &str) -> Result<(
 
 /// Deletes a group. A dry run comes first, because the answer to the deletion has no body.
 pub(super) async fn delete(context: &CommandContext, args: DeleteArgs) -> Result<(), CliError> {
-    let mut query = args.overrides.query(args.effect);
+    let mut query = args.overrides.query(&args.effect);
     let dry_run = DELETE_GROUP.at([&args.name]).query(&ChangeQuery { dry_run: Some(true), ..query.clone() });
     let dry_run = context.client.call(dry_run.returning::<DeleteDryRun>()).await?;
     if args.effect.dry_run {

@@ -59,7 +59,7 @@ fn options_of_the_change_are_sent_in_the_query() {
         panic!("expected `groups put`");
     };
     let query = json!({"dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9"});
-    assert_eq!(json!(args.overrides.query(args.effect)), query);
+    assert_eq!(json!(args.overrides.query(&args.effect)), query);
 }
 
 #[test]
@@ -150,6 +150,7 @@ fn group() -> Group {
         region: None,
         team: None,
         teams: Vec::new(),
+        approval: Approval::None,
     }
 }
 

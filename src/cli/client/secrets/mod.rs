@@ -120,7 +120,7 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
             let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
             let hosts =
                 (args.any_host || !args.hosts.is_empty()).then(|| args.hosts.into_iter().map(Arc::from).collect());
-            let call = PUT_SECRET.at([&args.name]).query(&args.overrides.query(args.effect));
+            let call = PUT_SECRET.at([&args.name]).query(&args.overrides.query(&args.effect));
             let call = call.body(&PutSecret { value, hosts, revoke_old: args.revoke_old, team: args.team.team });
             context.show(&context.client.call(call).await?, ONE)
         }

@@ -27,6 +27,7 @@ fn puts() -> [PutGroup; 5] {
             pace: Some(Pace::AllAtOnce),
             plan: Some(Some(plan(GateAction::RollBack))),
             variables: Some(variables()),
+            approval: Some(Approval::Always),
             temporary: Some(vec![temporary_part()]),
             ..put(Assign::Version { configuration: "conf".into(), version: Some(3), rendered })
         },
@@ -94,6 +95,8 @@ pub(super) fn proposals() -> Vec<Proposal> {
         replaces: vec![ROLLOUT],
         expected_drop: Some(ExpectedDrop { traces: 1, metrics: 2, logs: 100 }),
         cluster: Some("us".into()),
+        keeps_destinations: vec!["edge".into()],
+        emergency: Some("fire".into()),
     };
     let rules = RolloutRules { quarantine_failures: 1_000, confirm_timeout_ms: u64::MAX };
     let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];

@@ -64,7 +64,7 @@ impl Fleet {
 ///
 /// If an operator changed a label of the previous token, that label is kept. If the combined labels exceed the limits,
 /// only those of the new token are kept.
-fn replace_token_labels(
+pub(in crate::fleet) fn replace_token_labels(
     record: &mut AgentRecord,
     old_labels: &[(Arc<str>, Arc<str>)],
     new_labels: &[(Arc<str>, Arc<str>)],

@@ -5,7 +5,7 @@
 //! either rejected as a whole, or has one outcome per operation.
 
 mod claim;
-mod enroll;
+pub(in crate::fleet) mod enroll;
 mod release;
 mod rename;
 mod report;

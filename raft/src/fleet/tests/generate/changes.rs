@@ -89,6 +89,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
             temporary,
             team: None,
             teams: None,
+            approval: None,
         },
     )
 }
@@ -123,7 +124,7 @@ pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         12 => (option::weighted(0.1, number()), staged, edits(), now, replaces, drop, cluster).prop_map(
             |(basis, staged, edits, now, replaces, expected_drop, cluster)| {
-                Change { basis, staged, edits, now, replaces, expected_drop, cluster }.into()
+                Change { basis, staged, edits, now, replaces, expected_drop, cluster, ..Change::default() }.into()
             }
         ),
         1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),

@@ -88,5 +88,6 @@ fn removal_label(removal: &Retention) -> &'static str {
         Retention::RetireDispatches { .. } => "dispatches",
         Retention::ExpireKeys => "idempotency keys",
         Retention::DropStaged { .. } => "unused uploads",
+        Retention::ChangeRequests => "change requests",
     }
 }

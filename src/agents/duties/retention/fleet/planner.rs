@@ -84,6 +84,7 @@ enum PassPhase {
     Versions(Option<String>),
     Dispatches,
     IdempotencyKeys,
+    ChangeRequests,
     Uploads,
     Over,
 }
@@ -164,9 +165,13 @@ impl RetentionPlanner {
                 propose_if(!dispatches.is_empty(), || Retention::RetireDispatches { dispatches })
             }
             PassPhase::IdempotencyKeys => {
-                self.phase = PassPhase::Uploads;
+                self.phase = PassPhase::ChangeRequests;
                 let is_due = |at: FleetTime| at + KEY_KEPT_MS <= now;
                 propose_if(fleet.oldest_key_at().is_some_and(is_due), || Retention::ExpireKeys)
+            }
+            PassPhase::ChangeRequests => {
+                self.phase = PassPhase::Uploads;
+                propose_if(fleet.has_requests_to_sweep(fleet.deadline_time(now)), || Retention::ChangeRequests)
             }
             PassPhase::Uploads => self.scan_uploads(fleet, index, now),
             PassPhase::Over => RetentionStep::Done,

@@ -1,0 +1,145 @@
+//! Prepares the request for a change that needs approval. The fleet decides which changes do; see
+//! [`Fleet::objections`](ampora_raft::fleet::Fleet::objections).
+
+mod consequences;
+mod edits;
+mod routes;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_raft::fleet::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
+use ampora_raft::records::{Account, Approval, Objection, ObjectionCause, ReleaseRef};
+use ampora_rest::change_requests::{self as rest, Description};
+use ampora_rest::changes::{Effect, GroupDiff};
+use ampora_rollouts::impact::{Impact, PartSet, Switch};
+use ampora_view::redact;
+use serde_json::json;
+
+pub(crate) use self::routes::groups_keeping_destinations;
+use crate::content::Additions;
+use crate::effect::Comparison;
+use crate::{ChangeError, Planned};
+
+/// The request for a change, before it is proposed.
+pub(crate) struct Draft {
+    title: String,
+    comment: Arc<str>,
+    /// The description, still without the effect.
+    description: Description,
+    /// A keyed digest of the value that the change gives a secret.
+    pub(crate) secret: Option<[u8; 32]>,
+}
+
+impl Draft {
+    pub(crate) fn new(
+        comparison: &Comparison<'_>,
+        impact: &Impact,
+        effect: &Effect,
+        additions: &Additions,
+        comment: Arc<str>,
+    ) -> Self {
+        let (groups, edits) = (edits::rollouts(comparison, impact), edits::of(comparison));
+        let (title, consequences) = consequences::of(comparison, effect, additions);
+        let description = Description { consequences, groups, edits, effect: Effect::default() };
+        Self { title, comment, description, secret: None }
+    }
+}
+
+impl Planned {
+    /// Returns the account with which the change has to be requested; `None` if it may be made at once.
+    pub fn account(&self) -> Option<Account> {
+        let Draft { title, comment, description, secret } = self.draft.as_ref()?;
+        self.change.emergency.is_none().then(|| Account {
+            fingerprint: self.change.fingerprint(*secret),
+            title: title[..title.floor_char_boundary(DETAIL_BYTES_MAX)].into(),
+            comment: Arc::clone(comment),
+            description: encode(Description { effect: self.effect.clone(), ..description.clone() }).into(),
+        })
+    }
+}
+
+/// Returns a description as JSON. If it is too large, the diffs that tell an approver least are left out.
+fn encode(mut description: Description) -> String {
+    let (Effect { diffs, approval, .. }, mut seen) = (&description.effect, BTreeSet::new());
+    let importance = |(index, diff): (usize, &GroupDiff)| {
+        let is_needed = approval.iter().any(|it| it.group == diff.group) && seen.insert(diff.text.clone());
+        (is_needed, Reverse(diff.text.len()), index)
+    };
+    let mut candidates: Vec<_> = diffs.iter().enumerate().map(importance).collect();
+    candidates.sort_unstable();
+    let mut text = json!(description).to_string();
+    for (.., index) in candidates {
+        if text.len() <= DESCRIPTION_BYTES_MAX {
+            break;
+        }
+        let diff = &mut description.effect.diffs[index];
+        "# this diff is left out, because the change is too large\n".clone_into(&mut diff.text);
+        description.effect.notes.push(format!("the diff of {} is too large to be shown", diff.group));
+        text = json!(description).to_string();
+    }
+    text
+}
+
+/// Returns the switches to describe. An approver must also see the new release of a group that gives it to no agent yet.
+pub(crate) fn switches(
+    comparison: &Comparison<'_>,
+    impact: &Impact,
+    objections: &[Objection],
+) -> BTreeMap<Switch, usize> {
+    let mut switches = impact.switches.clone();
+    for name in comparison.groups.iter().filter(|_| !objections.is_empty()) {
+        let [from, to] = [comparison.before, comparison.after].map(|fleet| fleet.group(name)?.assigned.as_ref());
+        if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
+            let all = |it: Option<&ReleaseRef>| it.iter().flat_map(|it| it.parts()).map(|_| true).collect::<PartSet>();
+            let (group, parts) = (Some(Arc::clone(name)), [all(from), all(to)]);
+            switches.entry(Switch { group, from: from.map(|it| it.id), to: new.id, parts }).or_default();
+        }
+    }
+    switches
+}
+
+/// Puts an objection into words.
+pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Objection {
+    use rest::ObjectionCause as Name;
+    let (cause, text) = match cause {
+        ObjectionCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
+        ObjectionCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
+        ObjectionCause::Labels => (Name::Labels, format!("the labels alter the files of an agent of {group}")),
+        ObjectionCause::Secret => (Name::Secret, format!("{group} gets another secret, or another value of one")),
+        ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
+        ObjectionCause::Edit => (Name::Edit, format!("every change of {group} needs approval")),
+    };
+    rest::Objection { group: Arc::clone(group), cause, text }
+}
+
+/// Returns the name of a group's setting in the API.
+pub fn approval_name(approval: Approval) -> rest::Approval {
+    match approval {
+        Approval::None => rest::Approval::None,
+        Approval::Destinations => rest::Approval::Destinations,
+        Approval::Always => rest::Approval::Always,
+    }
+}
+
+pub(crate) fn parse_approval(name: &rest::Approval) -> Result<Approval, ChangeError> {
+    let known = [Approval::None, Approval::Destinations, Approval::Always];
+    known
+        .into_iter()
+        .find(|approval| approval_name(*approval) == *name)
+        .ok_or_else(|| ChangeError::invalid("/approval", "approval must be none, destinations or always"))
+}
+
+/// Checks the comment on a request or on its decision, and redacts it, because every viewer reads it.
+///
+/// # Errors
+/// Fails if the comment is too long.
+pub fn parse_comment(text: Option<&str>) -> Result<Arc<str>, ChangeError> {
+    let text = text.unwrap_or_default().trim();
+    if text.len() > DETAIL_BYTES_MAX {
+        return Err(ChangeError::invalid("/comment", format!("a comment can have {DETAIL_BYTES_MAX} bytes")));
+    }
+    let text = redact::text(text);
+    Ok(text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].into())
+}
