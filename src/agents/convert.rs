@@ -189,7 +189,6 @@ fn health(tree: &wire::ComponentHealth) -> Health {
 }
 
 /// Converts a configuration status. An unknown status number is treated as unset (C-314).
-/// Converts the status of a remote configuration.
 pub(super) fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
     ConfigReport {
         hash: clip_hash(&status.last_remote_config_hash),

@@ -12,7 +12,7 @@ use ampora_collector::template::Place;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::Edit;
-use ampora_raft::records::{Group, Part, Release, TemporaryPart, UsedSecrets};
+use ampora_raft::records::{Release, ReleaseRef, TemporaryPart, UsedSecrets};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
@@ -74,7 +74,8 @@ pub(crate) async fn check(
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
         if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
             check.secrets = secrets::Values::of(after, &release.reference);
-            let found = check.group(after, group, &release, temporary).await;
+            let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
+            let found = check.group(after, &group.name, (&release, proven), temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
         }
     }
@@ -82,14 +83,15 @@ pub(crate) async fn check(
 }
 
 impl Check<'_, '_> {
+    /// Checks a group's release. `proven` is the one that had settled before the change.
     async fn group(
         &mut self,
         fleet: &Fleet,
-        group: &Group,
-        release: &Release,
+        name: &Arc<str>,
+        (release, proven): (&Release, Option<&ReleaseRef>),
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
-        let (name, parts) = (&group.name, release.reference.parts());
+        let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));
         let members = Members::of(fleet, name, &release.reference, temporary).await;
         self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {
@@ -120,7 +122,7 @@ impl Check<'_, '_> {
                     ));
                 }
                 Err(error) => return Err(error),
-                Ok(_) if members.combinations.is_empty() || is_settled(group, &parts[index]) => {}
+                Ok(_) if members.combinations.is_empty() || proven_parts.contains(&parts[index]) => {}
                 Ok(_) => notes.push(format!(
                     "no member of {name} gets {} yet, so the rollout cannot try it: once the release has settled, \
                      agents that come to match it get it at once",
@@ -172,10 +174,6 @@ impl Check<'_, '_> {
                 .or(note)),
         }
     }
-}
-
-fn is_settled(group: &Group, part: &Part) -> bool {
-    group.settled.as_ref().is_some_and(|settled| settled.parts().contains(part))
 }
 
 /// Returns the rule and the origin of the first error. Its message could quote a variable.

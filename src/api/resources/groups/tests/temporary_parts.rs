@@ -163,11 +163,15 @@ async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
     let late = app.add_agent(4, &[("env", "prod")]);
     set_labels(&app, late, json!({"zone": "c"})).await;
     app.answer_offers(&[late], ConfigStatus::Applied, "");
-    // Of the two agents with the part in their overlay, only one is ever sent it.
+    // Two agents get the part. The first never answers, so each of its batches has to time out.
     put_parts(&app, verbose(&app, "zone!=a,zone!=b")).await.ok(200);
-    for _ in 0..2 {
-        app.plan_overlays(&mut planner);
-    }
+    let mut plan_all_batches = || {
+        for _ in 0..3 {
+            app.advance_fleet_time(app.memory.view().fleet.rollout_rules().confirm_timeout_ms);
+            app.plan_overlays(&mut planner);
+        }
+    };
+    plan_all_batches();
     assert!(!app.memory.view().fleet.agent(agents[2]).unwrap().temporary_parts().is_empty());
     app.answer_offers(&[late], ConfigStatus::Applied, "");
     set_labels(&app, late, json!({})).await;
@@ -178,9 +182,7 @@ async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
     assert_eq!(concern().await, None);
 
     app.advance_wall_time(LIFETIME_MS);
-    for _ in 0..3 {
-        app.plan_overlays(&mut planner);
-    }
+    plan_all_batches();
     assert_eq!(app.filter_agents(concern().await.unwrap()["filter"].as_str().unwrap()).await, [4]);
     let hint = config(&app, late).await["hint"].to_string();
     assert!(hint.contains("a temporary part has ended") && hint.contains("change its labels"), "{hint}");
