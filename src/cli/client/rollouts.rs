@@ -268,7 +268,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     }
     let failures = Table::new(&rollout.failures, options)
         .column("AGENTS", |failure| failure.agents)
-        .column("EXAMPLE", |failure| optional(failure.examples.first()))
+        .column("EXAMPLE", |failure| optional(data::example(failure.example_name.as_deref(), &failure.examples)))
         .multiline("MESSAGE", |failure| &failure.message);
     let effect = rollout.effect.as_ref().map(|effect| format!("\n{}", effect::text(effect, Run::Real)));
     [

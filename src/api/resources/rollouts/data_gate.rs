@@ -1,7 +1,11 @@
 //! The API representation of the data gate's verdict, and of a declared drop.
 
+use std::sync::Arc;
+
 use ampora_base::timestamp::rfc3339;
 use ampora_flow::{Cause, Counts, Figures, PerSignal, Signal, Verdict};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{DataCheck, ExpectedDrop};
 use ampora_rest::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
 use ampora_view::redact;
@@ -10,7 +14,7 @@ use crate::resources::flow::values::{signal_name, signal_rates};
 
 const MINUTE_MS: u64 = 60_000;
 
-pub(super) fn data_body(check: &DataCheck) -> RolloutData {
+pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> RolloutData {
     let (judgment, loss) = (&check.judgment, check.judgment.loss.as_ref());
     RolloutData {
         verdict: match judgment.verdict {
@@ -28,9 +32,18 @@ pub(super) fn data_body(check: &DataCheck) -> RolloutData {
         place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(redact::shared),
         may_be_intended: loss
             .is_some_and(|loss| matches!(loss.cause, Cause::Filtered | Cause::Missing | Cause::Silent)),
-        new: DataSide { examples: check.examples.clone(), ..side_body(&judgment.new) },
+        new: DataSide {
+            examples: check.examples.clone(),
+            example_name: example_name(fleet, &check.examples),
+            ..side_body(&judgment.new)
+        },
         old: side_body(&judgment.old),
     }
+}
+
+/// Returns the name of the first of some agents, if it has one.
+pub(super) fn example_name(fleet: &Fleet, examples: &[InstanceUid]) -> Option<Arc<str>> {
+    Some(redact::shared(&fleet.agent(*examples.first()?)?.description.name)).filter(|name| !name.is_empty())
 }
 
 fn side_body(figures: &Figures) -> DataSide {
@@ -47,6 +60,7 @@ fn side_body(figures: &Figures) -> DataSide {
         signals: signal_rates(&current, queue_share),
         before: before.map(|before| signal_rates(&before, |_| None)),
         examples: Vec::new(),
+        example_name: None,
     }
 }
 

@@ -16,7 +16,7 @@ use ampora_rollouts::schedule::Schedule;
 use ampora_time::{FleetTime, WallTime};
 use ampora_view::redact;
 
-use super::data_gate::{data_body, expected_drop_body};
+use super::data_gate::{data_body, example_name, expected_drop_body};
 use super::stages;
 use crate::http::backend::Now;
 
@@ -34,7 +34,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let plan = record.staged_plan();
     rest::Rollout {
         applied_index: None,
-        data: record.progress.data.as_deref().map(data_body),
+        data: record.progress.data.as_deref().map(|check| data_body(fleet, check)),
         expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {
             agents: counts.agents,
@@ -46,7 +46,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         },
         effect: None,
         ended_at: (!record.is_open()).then(|| rfc3339(record.changed_at)),
-        failures: record.progress.failures.iter().map(failure_body).collect(),
+        failures: record.progress.failures.iter().map(|failure| failure_body(fleet, failure)).collect(),
         from: record.from.as_ref().map(group_version),
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
@@ -102,7 +102,7 @@ fn on_gate_body(action: GateAction) -> OnGate {
     }
 }
 
-fn failure_body(failure: &RolloutFailure) -> rest::RolloutFailure {
+fn failure_body(fleet: &Fleet, failure: &RolloutFailure) -> rest::RolloutFailure {
     let message = match &*failure.message {
         "" => OTHER_MESSAGES,
         message => message,
@@ -110,6 +110,7 @@ fn failure_body(failure: &RolloutFailure) -> rest::RolloutFailure {
     rest::RolloutFailure {
         agents: failure.agents,
         examples: failure.examples.clone(),
+        example_name: example_name(fleet, &failure.examples),
         message: redact::text(message).into_owned(),
     }
 }

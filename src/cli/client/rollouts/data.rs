@@ -3,6 +3,7 @@
 use ampora_rest::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
 use ampora_rest::flow::Signal;
 use ampora_rest::rollouts::{Gate, Rollout, RolloutState};
+use uuid::Uuid;
 
 use crate::client::cells::{cell, joined, spaced};
 use crate::client::flow::numbers::{active, with_rates};
@@ -53,10 +54,15 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
 
 fn side_text(side: &DataSide) -> String {
     let text = format!("{}, {} reporting, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
-    match side.examples.first() {
-        Some(uid) => format!("{text}, such as {uid}"),
+    match example(side.example_name.as_deref(), &side.examples) {
+        Some(agent) => format!("{text}, such as {agent}"),
         None => text,
     }
+}
+
+/// Returns the name of the first of some agents, or else its UID.
+pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
+    name.map(cell).or_else(|| uids.first().map(Uuid::to_string))
 }
 
 /// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.

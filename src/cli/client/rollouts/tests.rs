@@ -22,7 +22,12 @@ fn rollout() -> Rollout {
         counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
         effect: None,
         ended_at: None,
-        failures: vec![RolloutFailure { agents: 2, examples, message: "no such exporter:\notlp/typo\n".to_owned() }],
+        failures: vec![RolloutFailure {
+            agents: 2,
+            examples,
+            example_name: None,
+            message: "no such exporter:\notlp/typo\n".to_owned(),
+        }],
         from: Some(version(1)),
         group: "prod".into(),
         id: "42".to_owned(),
@@ -60,7 +65,14 @@ fn details_compare_the_data_of_both_versions() {
         signal: Some(Signal::Logs),
         place: None,
         may_be_intended: true,
-        new: DataSide { losing: 4, signals: signals(9_700.0), before: Some(old.signals), examples, ..old.clone() },
+        new: DataSide {
+            losing: 4,
+            signals: signals(9_700.0),
+            before: Some(old.signals),
+            examples,
+            example_name: Some("web-1".into()),
+            ..old.clone()
+        },
         old,
     };
     let expected_drop = Some(ExpectedDrop { traces: Some(75), ..ExpectedDrop::default() });
