@@ -269,21 +269,38 @@ pub fn undefined_variables<'a>(
     group: &'a str,
     values: &'a Variables,
 ) -> impl Iterator<Item = Finding> + 'a {
-    let is_undefined =
-        |it: &Reference| it.kind == ValueKind::Variable && !it.has_default && !values.contains_key(&*it.name);
-    template::references(files).into_iter().filter(is_undefined).map(
+    undefined(files, ValueKind::Variable, "undefined_variable", move |name| {
+        (!values.contains_key(name)).then(|| format!("group {group} has no variable {name:?}"))
+    })
+}
+
+/// Finds references to secrets that do not exist.
+pub fn undefined_secrets(files: &Files, exists: impl Fn(&str) -> bool) -> impl Iterator<Item = Finding> {
+    undefined(files, ValueKind::Secret, "undefined_secret", move |name| {
+        (!exists(name)).then(|| format!("there is no secret {name:?}"))
+    })
+}
+
+/// Returns a finding for each reference of this kind that has no default, and about whose name `complain` has a message.
+fn undefined(
+    files: &Files,
+    kind: ValueKind,
+    rule: &'static str,
+    complain: impl Fn(&str) -> Option<String>,
+) -> impl Iterator<Item = Finding> {
+    template::references(files).into_iter().filter(move |it| it.kind == kind && !it.has_default).filter_map(
         move |Reference { name, place, columns, .. }| {
             let file = files.iter().position(|file| file.name == place.file).unwrap_or_default();
-            Finding {
+            Some(Finding {
                 severity: Severity::Warning,
-                rule: "undefined_variable",
-                message: format!("group {group} has no variable {name:?}"),
+                rule,
+                message: complain(&name)?,
                 location: SourceRange {
                     end_column: columns.end,
                     ..SourceRange::point(file, place.line, columns.start)
                 },
                 path: String::new(),
-            }
+            })
         },
     )
 }

@@ -166,6 +166,9 @@ pub struct Rollout {
     pub started_by: Arc<str>,
     pub state: RolloutState,
     pub to: GroupVersion,
+    /// The secrets that get a new value. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renewed_secrets: Vec<Arc<str>>,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     pub until: Option<String>,
     /// With `region`: the name of the cluster.

@@ -2,6 +2,7 @@
 //!
 //! Records are kept when their agents and groups are removed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_time::{FleetTime, WallTime};
@@ -80,6 +81,13 @@ pub struct Rollout {
 }
 
 impl Rollout {
+    /// Returns the secrets that both releases use, with different values.
+    pub fn renewed_secrets(&self) -> BTreeSet<&Arc<str>> {
+        let earlier = |name: &str| self.from.as_ref()?.secret(name);
+        let renewed = self.to.secrets().filter(|(name, value)| earlier(name).is_some_and(|old| Some(old) != *value));
+        renewed.map(|(name, _)| name).collect()
+    }
+
     /// The operator's plan, unless the rollout has a default plan.
     pub fn staged_plan(&self) -> Option<&StagedPlan> {
         match &self.plan {

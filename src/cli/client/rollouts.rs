@@ -253,6 +253,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
         ("plan", cell(&rollout.plan)),
         ("state", spaced(&rollout.state)),
     ];
+    lines.extend(rollout.renewed_secrets.iter().map(|secret| ("new value of", cell(secret))));
     lines.extend(rollout.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
     lines.extend(rollout.until.as_ref().map(|until| ("until", cell(until))));

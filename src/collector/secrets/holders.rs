@@ -45,12 +45,22 @@ pub struct HostError {
 
 /// Files in which the secrets cannot be followed, so that no rule about them can be confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the file cannot be read as YAML, writes a setting in two ways, or its components hold more than {USES_MAX} secrets"
-)]
+#[error("{cause}")]
 pub struct Untraceable {
     /// The line at which the search ended.
     pub place: Place,
+    cause: Obscurity,
+}
+
+/// The reason why secrets cannot be followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Obscurity {
+    #[error("the file cannot be read as YAML")]
+    NotYaml,
+    #[error("this setting is also written in another way, and either may win")]
+    SecondSpelling,
+    #[error("the components hold more than {USES_MAX} secrets")]
+    TooManyUses,
 }
 
 impl SecretUse {
@@ -87,9 +97,13 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     // A supervisor takes what it can read of every file, whatever the content type.
     let read = |(index, file)| files::written_tree(file, index).map_err(|line| SourceRange::point(index, line, 1));
     let roots: Result<Vec<_>, _> = files.iter().enumerate().map(read).collect();
-    let roots = roots.and_then(|roots| second_spelling(&roots).map_or(Ok(roots), Err));
+    let untraceable = |at, cause| Untraceable { place: place(at), cause };
+    let roots = roots.map_err(|at| untraceable(at, Obscurity::NotYaml))?;
+    if let Some(at) = second_spelling(&roots) {
+        return Err(untraceable(at, Obscurity::SecondSpelling));
+    }
     let (mut collectors, mut trees) = (Vec::new(), Vec::new());
-    for (file, root) in files.iter().zip(roots.map_err(|at| Untraceable { place: place(at) })?) {
+    for (file, root) in files.iter().zip(roots) {
         let root = check::expand_paths(root);
         if bridge::is_resource(&root) { collectors.push(root) } else { trees.push((&*file.name, root)) }
     }
@@ -103,7 +117,7 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
             components.iter_mut().for_each(|it| it.section = "resource");
             components.extend(root.at(&["spec", "config"]).into_iter().flat_map(self::components));
         }
-        follow(&components, &place, &mut uses).map_err(|at| Untraceable { place: place(at) })?;
+        follow(&components, &place, &mut uses).map_err(|at| untraceable(at, Obscurity::TooManyUses))?;
     }
     Ok(uses)
 }

@@ -138,6 +138,9 @@ impl Fleet {
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
+            if open.from.as_ref().is_some_and(|from| self.is_revoked(from)) {
+                return Err(Rejection::SecretRevoked(Arc::clone(name)));
+            }
             self.take_over(cx, open.id);
             self.roll_back_for_operator(cx, "group.revert", &open);
             return Ok(());

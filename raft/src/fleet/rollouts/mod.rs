@@ -141,8 +141,7 @@ impl Fleet {
         rollout: &Rollout,
         detail: (&'static str, Json),
     ) {
-        let Rollout { to, group, .. } = rollout;
-        let target = format!("{}@{} to {group}", to.configuration, to.version);
+        let target = format!("{} to {}", subject(rollout), rollout.group);
         let after = Json::object([detail, ("rollout", Json::text(rollout.id))]);
         self.record_event(cx, ROLLOUT_ACTOR, (action, &target), after);
     }
@@ -171,4 +170,15 @@ impl super::Derived {
             self.open_rollouts.remove_cow(&rollout.group);
         }
     }
+}
+
+/// Names the configuration of a rollout, with the first parts and secrets that the rollout changes.
+fn subject(rollout: &Rollout) -> String {
+    const NAMED_MAX: usize = 3;
+    let Rollout { from, to, .. } = rollout;
+    let parts = to.parts().iter().filter(|part| from.as_ref().is_none_or(|from| !from.parts().contains(part)));
+    let parts = parts.take(NAMED_MAX).map(|part| format!("+{}@{}", part.configuration, part.version));
+    let secrets: Vec<&str> = rollout.renewed_secrets().into_iter().take(NAMED_MAX).map(|name| &**name).collect();
+    let secrets = (!secrets.is_empty()).then(|| format!(" with a new value of {}", secrets.join(", ")));
+    [format!("{}@{}", to.configuration, to.version)].into_iter().chain(parts).chain(secrets).collect()
 }

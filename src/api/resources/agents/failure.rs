@@ -98,6 +98,10 @@ pub(super) fn hint(
         .into()
 }
 
+/// The hint for an agent whose files need a secret that this node cannot read.
+pub(super) const KEY_MISSING: &str = "the files need a secret, and a node without the secrets key offers nothing: write the \
+     exported key to this node's key file";
+
 fn condition_hint(
     condition: ConfigCondition,
     record: &AgentRecord,
@@ -142,8 +146,8 @@ fn condition_hint(
             let assigned = desired.group.as_ref().and_then(|group| group.assigned.as_ref());
             let version = assigned.map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
             return Cow::Owned(format!(
-                "the agent keeps what it runs, because it was moved into the group or runs something that a restored \
-                 backup does not know: resume the group's rollout if one is paused, or run \
+                "the agent keeps what it runs, because it was moved into the group, has no way back, or runs something \
+                 that a restored backup does not know: resume the group's rollout if one is paused, or run \
                  `ampora rollouts start {group} --config {version}`"
             ));
         }

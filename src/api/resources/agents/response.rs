@@ -144,6 +144,10 @@ impl<'a> AgentPresenter<'a> {
         let is_error_current = why == ConfigCondition::CannotRender
             || desired.has_failed
             || version.is_none_or(|version| record.has_refused(version));
+        let lacks_key = |release| {
+            record.secrets_of(release).next().is_some()
+                && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
+        };
         AgentConfig {
             desired_hash: version.map(|version| record.hash_of(version).to_string()),
             desired: version.map(desired_version),
@@ -162,7 +166,11 @@ impl<'a> AgentPresenter<'a> {
                 .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
             drifted: why.is_drifted(),
             why: why.into(),
-            hint: failure::hint(why, record, &desired, &error),
+            hint: if why == ConfigCondition::Applying && version.is_some_and(lacks_key) {
+                failure::KEY_MISSING.into()
+            } else {
+                failure::hint(why, record, &desired, &error)
+            },
         }
     }
 }

@@ -5,7 +5,7 @@ use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected}
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
-use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_variables};
+use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
 use ampora_collector::settings::TABLE;
 use ampora_rest::checks::{CheckScope, CheckedConfiguration};
@@ -32,6 +32,9 @@ pub(super) async fn check_draft(
     let (files, scope) = parse_draft(&write, query)?;
     let CheckedFiles { mut report, required } = run_collector_checks(files.clone()).await?;
     let view = api.backend.view();
+    let unknown = undefined_secrets(&files, |name| view.fleet.secret(name).is_some());
+    let unknown = unknown.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+    report.findings.extend(unknown.map(|found| describe_finding(&files, found)));
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {

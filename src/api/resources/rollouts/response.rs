@@ -63,6 +63,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         started_by: Arc::clone(&record.started_by),
         state: phase::state(record),
         to: group_version(&record.to),
+        renewed_secrets: record.renewed_secrets().into_iter().cloned().collect(),
         until: until.map(rfc3339),
         region: None,
     }

@@ -132,6 +132,23 @@ async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_revert_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
+    let (app, _) = app().await;
+    put(&app, "?now=leak", json!({"value": "second value", "revoke_old": true})).await.ok(200);
+    app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
+    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["renewed_secrets"], json!(["key"]));
+}
+
+#[tokio::test]
+async fn the_check_of_a_draft_finds_an_unknown_secret() {
+    let (app, _) = app().await;
+    let draft = "a: ${ampora:secret.key}\nb: ${ampora:secret.kye}\nc: ${ampora:secret.other:-none}";
+    let report = app.write(Method::POST, "/configurations/check").raw("text/yaml", draft).send().await.ok(200);
+    let unknown = report["findings"].as_array().unwrap().iter().filter(|it| it["rule"] == "undefined_secret");
+    assert_eq!(unknown.map(|it| &it["line"]).collect::<Vec<_>>(), [2]);
+}
+
+#[tokio::test]
 async fn a_revert_refuses_a_revoked_value_and_unused_values_are_dropped() {
     let (app, agent) = app().await;
     for value in ["second value", "third value", "fourth value", "fifth value"] {

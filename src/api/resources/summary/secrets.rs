@@ -56,9 +56,10 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
         (ConcernSeverity::Warning, "a rollout reaches them")
     };
     let secrets = names(secrets.into_iter());
-    let text = format!("Agents keep a revoked value of {secrets}, and new agents get nothing, until {remedy}");
+    let text = format!("Agents keep a revoked value of {secrets}");
+    let message = Some(format!("New agents get nothing until {remedy}.").into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
-    Some(Concern { severity, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
+    Some(Concern { severity, message, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
 }
 
 fn names<'a>(mut all: impl Iterator<Item = &'a str>) -> String {

@@ -158,8 +158,10 @@ fn hosts_text(secret: &Secret) -> String {
 
 /// Lists the groups, each with its versions unless it has only the current one.
 fn users_text(secret: &Secret) -> String {
-    let user = |SecretUser { group, versions }: &SecretUser| {
-        if *versions == [secret.version] { group.to_string() } else { format!("{group} ({})", joined(versions, ", ")) }
+    let user = |SecretUser { group, versions }: &SecretUser| match versions[..] {
+        [] => format!("{group} (no value)"),
+        [version] if version == secret.version => group.to_string(),
+        _ => format!("{group} (version {})", joined(versions, " and ")),
     };
     joined(secret.used_by.iter().map(user), ", ")
 }

@@ -84,8 +84,8 @@ function HeldNote({ group }: { group: Group }) {
           </RoleButton>
         }
       >
-        A held agent runs another configuration than the restored backup records. It keeps that one until you start a
-        rollout.
+        A held agent runs another configuration than its group, for example after a restore. It keeps that one until you
+        start a rollout.
       </Note>
       {isOpened && (
         <ChangeDialog
