@@ -92,6 +92,10 @@ impl Check<'_, '_> {
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
         let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));
+        if let Some(part) = parts.iter().find(|part| part.configuration == release.reference.configuration) {
+            let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
+            return Err(ChangeError::invalid("/parts", detail));
+        }
         let members = Members::of(fleet, name, &release.reference, temporary).await;
         self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {

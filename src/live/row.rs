@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
-use ampora_raft::records::{ReleaseRef, Role};
+use ampora_raft::records::{AgentRecord, ReleaseRef, Role};
 use ampora_rest::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
 
 use super::index::IndexedAgent;
 
-/// Returns the name and number of a version.
-pub fn desired_version(version: &ReleaseRef) -> DesiredVersion {
-    DesiredVersion { name: Arc::clone(&version.configuration), version: version.version }
+/// Returns the name and number of a version, and the parts that an agent gets with it.
+pub fn desired_version(agent: &AgentRecord, version: &ReleaseRef) -> DesiredVersion {
+    let parts = agent.parts_of(version).map(|part| format!("{}@{}", part.configuration, part.version)).collect();
+    DesiredVersion { name: Arc::clone(&version.configuration), version: version.version, parts }
 }
 
 /// Returns the row as a role may see it, without labels. `component` is the failing component.
@@ -32,8 +33,8 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
         }),
         config: RowConfig {
             why: agent.config,
-            desired: agent.assignment.desired.as_ref().map(desired_version),
-            withheld: agent.assignment.withheld.as_ref().map(desired_version),
+            desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
+            withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),
             error: agent.config_error().cloned().unwrap_or_default(),
         },
         group: agent.assignment.group.clone(),

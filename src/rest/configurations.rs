@@ -220,6 +220,8 @@ pub struct CreatedVersion {
     pub same_bytes_as: Option<u32>,
     /// Probable mistakes. They do not prevent the version from being stored.
     pub findings: Vec<Finding>,
+    /// The number of groups that use another version, as their configuration or as a part.
+    pub groups_behind: usize,
 }
 
 /// A file without its content.

@@ -380,13 +380,17 @@ pub struct GroupVersion {
 }
 
 impl fmt::Display for GroupVersion {
-    /// Writes `NAME@VERSION`, and `+NAME@VERSION` for each part. A long list of parts is only counted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.name, self.version)?;
-        match self.parts.len() {
-            0..=3 => self.parts.iter().try_for_each(|part| write!(f, "+{part}")),
-            count => write!(f, " with {count} parts"),
-        }
+        write_version(f, &self.name, self.version, &self.parts)
+    }
+}
+
+/// Writes `NAME@VERSION`, and `+NAME@VERSION` for each part. A long list of parts is only counted.
+pub(crate) fn write_version(f: &mut fmt::Formatter<'_>, name: &str, version: u32, parts: &[String]) -> fmt::Result {
+    write!(f, "{name}@{version}")?;
+    match parts.len() {
+        0..=3 => parts.iter().try_for_each(|part| write!(f, "+{part}")),
+        count => write!(f, " with {count} parts"),
     }
 }
 

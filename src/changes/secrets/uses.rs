@@ -104,14 +104,15 @@ pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>)
         let has_new_members = before.group(&group.name).is_none_or(|old| old.selector != group.selector);
         has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
     });
-    groups.filter_map(|group| warning(context, after, group)).take(WARNINGS_MAX).collect()
+    let warnings: BTreeSet<_> = groups.filter_map(|group| warning(context, after, group)).collect();
+    warnings.into_iter().take(WARNINGS_MAX).collect()
 }
 
 fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
     let (release, name) = (fleet.target_release(group)?, &group.name);
     let (first, _) = release.secrets().find(|(_, value)| value.is_some())?;
     if !context.agents_enroll {
-        return Some(format!("opamp.auth is open, so any program that connects can get the secret {first} of {name}"));
+        return Some(format!("opamp.auth is open, so any program that connects can get the secret {first}"));
     }
     let is_unverified = |selector: &Selector| {
         let mut tokens = fleet.enrollment_tokens(None).peekable();

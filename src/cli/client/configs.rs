@@ -271,6 +271,10 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
         None => format!("{version} created, hash {hash}"),
     };
     let findings: String = created.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
+    if created.groups_behind > 0 {
+        let groups = counted(created.groups_behind as u64, "group", "groups");
+        return format!("{message}\nroll it out to {groups} with: ampora configs rollout {}\n{findings}", cell(name));
+    }
     let errors: Vec<_> = created.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
     if errors.is_empty() || errors.into_iter().any(holds_for_part) {
         return format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}");

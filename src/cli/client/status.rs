@@ -28,9 +28,13 @@ struct Status {
     cluster_error: Option<String>,
     /// One sentence for each place where data is lost.
     data_loss: Vec<String>,
-    /// One sentence for each paused rollout and each quarantined version.
-    stopped_changes: Vec<String>,
+    /// One sentence for each other problem that `cluster` does not show.
+    concerns: Vec<String>,
 }
+
+/// The problems that [`attention_lines`] derives from the cluster's counts.
+const SHOWN_BY_CLUSTER: [ConcernCode; 4] =
+    [ConcernCode::NodeDown, ConcernCode::Unhealthy, ConcernCode::Silent, ConcernCode::ConfigFailed];
 
 const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status| vec![cell(&status.url)] };
 
@@ -63,21 +67,13 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         Err(error) => return Err(error),
     };
     let concerns = if cluster.is_some() { fetch_concerns(context).await } else { Vec::new() };
-    let texts = |codes: &[ConcernCode]| {
-        concerns.iter().filter(|concern| codes.contains(&concern.code)).map(|concern| concern.text.clone()).collect()
-    };
-    let data_loss = texts(&[ConcernCode::DataLoss]);
-    let stopped_changes = texts(&[ConcernCode::RolloutPaused, ConcernCode::Quarantined]);
+    let concerns = concerns.into_iter().filter(|concern| !SHOWN_BY_CLUSTER.contains(&concern.code));
+    let (data_loss, concerns): (Vec<_>, _) = concerns.partition(|concern| concern.code == ConcernCode::DataLoss);
+    let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(|concern| concern.text).collect());
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
     let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
-    let mut status = Reply::from(Status {
-        url: client.base_url().to_owned(),
-        ready,
-        cluster,
-        cluster_error,
-        data_loss,
-        stopped_changes,
-    });
+    let mut status =
+        Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error, data_loss, concerns });
     // The JSON output also has the fields that this version does not know.
     (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
     Ok((status, is_ready))
@@ -97,7 +93,7 @@ fn status_text(status: &Status, _: &RenderOptions) -> String {
         return card(&lines);
     };
     let mut attention = attention_lines(cluster);
-    attention.extend(status.data_loss.iter().chain(&status.stopped_changes).map(cell));
+    attention.extend(status.data_loss.iter().chain(&status.concerns).map(cell));
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
@@ -187,7 +183,7 @@ mod tests {
                 cluster: cluster.ok(),
                 cluster_error,
                 data_loss: Vec::new(),
-                stopped_changes: Vec::new(),
+                concerns: Vec::new(),
             },
         )
     }
@@ -212,14 +208,7 @@ mod tests {
         let (cluster, data_loss) = (Some(cluster_of(&[true])), vec!["2 agents lose logs.".to_owned()]);
         let text = rendered(
             STATUS,
-            &Status {
-                url: String::new(),
-                ready: None,
-                cluster,
-                cluster_error: None,
-                data_loss,
-                stopped_changes: Vec::new(),
-            },
+            &Status { url: String::new(), ready: None, cluster, cluster_error: None, data_loss, concerns: Vec::new() },
         );
         assert!(text.contains("attention  2 agents lose logs.\n"), "{text}");
     }

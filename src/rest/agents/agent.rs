@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use uuid::Uuid;
 use super::{AgentState, ConfigCondition, ConfigStatus, Transport};
 use crate::OrOther;
 use crate::changes::{Effect, WouldChange};
+use crate::groups::write_version;
 use crate::regions::MissingRegion;
 
 /// One agent.
@@ -131,6 +133,15 @@ pub struct AgentPackages {
 pub struct DesiredVersion {
     pub name: Arc<str>,
     pub version: u32,
+    /// The parts that the agent gets with it, also temporary ones, each as `NAME@VERSION`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
+}
+
+impl fmt::Display for DesiredVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_version(f, &self.name, self.version, &self.parts)
+    }
 }
 
 /// Query parameters of a label change.

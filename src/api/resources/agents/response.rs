@@ -150,8 +150,8 @@ impl<'a> AgentPresenter<'a> {
         };
         AgentConfig {
             desired_hash: version.map(|version| record.hash_of(version).to_string()),
-            desired: version.map(desired_version),
-            withheld: withheld(record, &desired).map(desired_version),
+            desired: version.map(|it| desired_version(record, it)),
+            withheld: withheld(record, &desired).map(|it| desired_version(record, it)),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, report the failure instead of the agent's latest status.
             status: status_name(if why == ConfigCondition::Failed {

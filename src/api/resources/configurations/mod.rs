@@ -241,7 +241,8 @@ async fn create(
     };
     let StoredVersion { version, created } = write.propose(&api, version).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    let configuration = find_configuration(&api.backend.view().fleet, &name)?.clone();
-    let body = created_version(&configuration, &version, findings);
+    let fleet = api.backend.view().fleet;
+    let configuration = find_configuration(&fleet, &name)?;
+    let body = created_version(&fleet, configuration, &version, findings);
     Ok(with_etag(status, body, configuration.newest))
 }

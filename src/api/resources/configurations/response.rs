@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_proto::config;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Configuration, Role, Version};
 use ampora_rest::checks::Finding;
 use ampora_rest::configurations::{
@@ -90,16 +91,21 @@ pub(super) fn with_files(version: rest::Version, files: &config::Files, is_raw: 
 }
 
 pub(super) fn created_version(
+    fleet: &Fleet,
     configuration: &Configuration,
     version: &Version,
     findings: Vec<Finding>,
 ) -> CreatedVersion {
     let mut newest_first = configuration.versions.iter().rev();
     let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
+    let releases = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
+    let is_other_version =
+        |(name, number, _): (&Arc<str>, _, _)| *name == configuration.name && number != version.number;
     CreatedVersion {
         version: version_body(&configuration.name, version, Role::Operator),
         same_bytes_as: earlier.map(|earlier| earlier.number),
         findings,
+        groups_behind: releases.filter(|release| release.versions().any(is_other_version)).count(),
     }
 }
 

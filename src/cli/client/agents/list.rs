@@ -58,7 +58,7 @@ pub(super) fn health_text(is_healthy: bool) -> &'static str {
 
 /// Formats the version that an agent should run as `NAME@V`.
 pub(super) fn desired_text(config: &AgentConfig) -> Option<String> {
-    config.desired.as_ref().map(|desired| format!("{}@{}", cell(&desired.name), desired.version))
+    config.desired.as_ref().map(cell)
 }
 
 /// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
@@ -90,12 +90,12 @@ fn withheld_text(config: &AgentConfig, withheld: &DesiredVersion) -> String {
     {
         // These conditions concern the desired version, and do not tell why the update is withheld.
         let why = if cell(why) == cell(&config.status) { String::new() } else { format!("{why}, ") };
-        return format!("{why}{desired} instead of {}@{}", cell(&withheld.name), withheld.version);
+        return format!("{why}{desired} instead of {}", cell(withheld));
     }
-    let update = match config.desired.as_ref().filter(|desired| desired.name == withheld.name) {
+    let update = match config.desired.as_ref().filter(|it| it.name == withheld.name && it.parts == withheld.parts) {
         Some(desired) if desired.version == withheld.version => "update of its settings".to_owned(),
         Some(_) => format!("update to {}", withheld.version),
-        None => format!("update to {}@{}", cell(&withheld.name), withheld.version),
+        None => format!("update to {}", cell(withheld)),
     };
     let is_blocked = config.why == ConfigCondition::Quarantined.into();
     let obstacle = if is_blocked { "blocked".to_owned() } else { spaced(&config.why) };
@@ -139,7 +139,7 @@ pub(super) mod tests {
                 since: "1970-01-01T00:00:50.000Z".to_owned(),
             }),
             config: AgentConfig {
-                desired: Some(DesiredVersion { name: "edge".into(), version: 2 }),
+                desired: Some(DesiredVersion { name: "edge".into(), version: 2, parts: Vec::new() }),
                 effective_hash: Some("0123456789abcdef".to_owned()),
                 status: ConfigStatus::Applied.into(),
                 why: ConfigCondition::Applying.into(),
@@ -174,7 +174,7 @@ pub(super) mod tests {
     fn a_withheld_update_is_told_apart_from_the_version_that_runs() {
         let config = |why: ConfigCondition, name: &str, version| AgentConfig {
             why: why.into(),
-            withheld: Some(DesiredVersion { name: name.into(), version }),
+            withheld: Some(DesiredVersion { name: name.into(), version, parts: Vec::new() }),
             ..unhealthy_agent().config
         };
         for (config, expected) in [

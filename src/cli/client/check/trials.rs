@@ -27,6 +27,9 @@ use crate::{CliError, ProcessContext};
 /// The rule of the check for a file that a collector's parser refuses.
 const INVALID_YAML: &str = "invalid_yaml";
 
+/// The rule for a misspelt setting, which some components ignore.
+const UNKNOWN_SETTING: &str = "unknown_setting";
+
 /// The answer of a collector to a set of files, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -178,6 +181,11 @@ impl Trials {
         };
         // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
         let mut findings = check_files(&merged.files).report.findings;
+        if findings.iter().any(|finding| finding.rule == UNKNOWN_SETTING) {
+            let limit =
+                format!("unknown settings in {configuration}, which a collector may ignore; check without --with");
+            self.report.not_checked.insert(limit);
+        }
         findings.retain(|finding| finding.rule == INVALID_YAML);
         let mut verdict = Verdict::Accepted;
         for trial in Trial::all(&merged.files, &self.environment) {

@@ -32,7 +32,9 @@ fn file(name: &str, content_type: &str, body: Option<&str>, body_base64: Option<
 
 #[test]
 fn put_reports_whether_the_version_is_new() {
-    let created = CreatedVersion { version: version(), same_bytes_as: None, findings: Vec::new() };
+    let created = CreatedVersion { version: version(), same_bytes_as: None, findings: Vec::new(), groups_behind: 0 };
+    let used = CreatedVersion { groups_behind: 4, ..created.clone() };
+    assert!(rendered(CREATED, &used).contains("roll it out to 4 groups with: ampora configs rollout edge\n"));
     let finding = Finding {
         column: 2,
         end_column: 3,

@@ -27,6 +27,9 @@ pub(super) struct PartArgs {
 
 fn parse_part(text: &str) -> Result<Part, String> {
     let (version, selector) = text.split_once(':').map_or((text, None), |(version, it)| (version, Some(it.to_owned())));
+    if selector.as_ref().is_some_and(|selector| selector.ends_with("+override")) {
+        return Err("+override goes before the selector: NAME+override:SELECTOR".to_owned());
+    }
     let overriding = version.strip_suffix("+override");
     let VersionName { name, version } = parse_version_name(overriding.unwrap_or(version))?;
     Ok(Part { name, version, selector, r#override: overriding.is_some(), until: None })
