@@ -20,6 +20,9 @@ const PARTS: usize = 8;
 /// Options of the measurement.
 #[derive(Debug, Args)]
 pub(crate) struct Parts {
+    /// Behaviour of the agents
+    #[arg(long, value_enum, default_value_t)]
+    profile: Profile,
     /// Number of agents
     #[arg(long, default_value_t = 100_000)]
     agents: usize,
@@ -35,7 +38,9 @@ pub(crate) struct Parts {
 struct Cost {
     processor_seconds: f64,
     log_entries: f64,
-    /// The growth of the data directory, which holds the log.
+    /// The growth of the store, which holds the log and the fleet.
+    store_bytes: f64,
+    /// The growth of the whole data directory, with effective configurations and history.
     disk_bytes: f64,
 }
 
@@ -47,6 +52,7 @@ impl Parts {
             "agents": self.agents,
             "processor_seconds": compare(|cost| cost.processor_seconds),
             "log_entries": compare(|cost| cost.log_entries),
+            "store_bytes": compare(|cost| cost.store_bytes),
             "disk_bytes": compare(|cost| cost.disk_bytes),
         }))
     }
@@ -58,7 +64,7 @@ impl Parts {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: self.per_socket,
-            profile: Profile::default(),
+            profile: self.profile,
             connects_per_second: 1_800,
             heartbeat: Duration::from_secs(30),
             in_flight: 1,
@@ -86,6 +92,7 @@ impl Parts {
         Ok(Cost {
             processor_seconds: after.processor_seconds - before.processor_seconds,
             log_entries: after.log_entries - before.log_entries,
+            store_bytes: after.store_bytes - before.store_bytes,
             disk_bytes: after.disk_bytes - before.disk_bytes,
         })
     }
@@ -113,5 +120,6 @@ impl Parts {
 async fn totals(server: &Server) -> anyhow::Result<Cost> {
     server.wait_until_quiet().await?;
     let log_entries = server.metric(RAFT_LAST_LOG_INDEX).await?;
-    Ok(Cost { processor_seconds: server.cpu_seconds()?, log_entries, disk_bytes: server.disk()? as f64 })
+    let (store_bytes, disk_bytes) = (server.store_bytes()? as f64, server.disk()? as f64);
+    Ok(Cost { processor_seconds: server.cpu_seconds()?, log_entries, store_bytes, disk_bytes })
 }

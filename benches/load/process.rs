@@ -175,6 +175,11 @@ impl Server {
         Ok(allocated_bytes(&self.node()?.data_dir())?)
     }
 
+    /// Returns the part of [`Self::disk`] that the log and the fleet take.
+    pub(crate) fn store_bytes(&self) -> anyhow::Result<u64> {
+        Ok(allocated_bytes(&self.node()?.data_dir().join("store"))?)
+    }
+
     /// Waits until the server has worked off its queues, so that its processor time includes all the work of a phase.
     pub(crate) async fn wait_until_quiet(&self) -> anyhow::Result<()> {
         let is_quiet = async || {
