@@ -166,6 +166,9 @@ pub struct Rollout {
     pub started_by: Arc<str>,
     pub state: RolloutState,
     pub to: GroupVersion,
+    /// The secrets that get a new value. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renewed_secrets: Vec<Arc<str>>,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     pub until: Option<String>,
     /// With `region`: the name of the cluster.
@@ -221,6 +224,9 @@ pub struct RolloutFailure {
     /// Up to three of the agents.
     #[schema(value_type = Vec<String>)]
     pub examples: Vec<Uuid>,
+    /// The name of the first example. Omitted if that agent has no name or has been forgotten.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub example_name: Option<Arc<str>>,
     pub message: String,
 }
 

@@ -253,6 +253,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
         ("plan", cell(&rollout.plan)),
         ("state", spaced(&rollout.state)),
     ];
+    lines.extend(rollout.renewed_secrets.iter().map(|secret| ("new value of", cell(secret))));
     lines.extend(rollout.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
     lines.extend(rollout.until.as_ref().map(|until| ("until", cell(until))));
@@ -268,7 +269,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     }
     let failures = Table::new(&rollout.failures, options)
         .column("AGENTS", |failure| failure.agents)
-        .column("EXAMPLE", |failure| optional(failure.examples.first()))
+        .column("EXAMPLE", |failure| optional(data::example(failure.example_name.as_deref(), &failure.examples)))
         .multiline("MESSAGE", |failure| &failure.message);
     let effect = rollout.effect.as_ref().map(|effect| format!("\n{}", effect::text(effect, Run::Real)));
     [

@@ -1,11 +1,13 @@
 //! `POST /configurations/check`: checks configuration files without storing them. Also serves the table of settings
 //! that this check uses.
 
+use std::collections::BTreeSet;
+
 use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected};
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
-use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_variables};
+use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
 use ampora_collector::settings::TABLE;
 use ampora_rest::checks::{CheckScope, CheckedConfiguration};
@@ -32,6 +34,13 @@ pub(super) async fn check_draft(
     let (files, scope) = parse_draft(&write, query)?;
     let CheckedFiles { mut report, required } = run_collector_checks(files.clone()).await?;
     let view = api.backend.view();
+    // A draft without a group may be meant for any team that the caller can see.
+    let team = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(|group| &group.team);
+    let secrets = view.fleet.secrets(None).filter(|secret| team.is_none_or(|team| *team == secret.team));
+    let secrets: BTreeSet<_> = secrets.map(|secret| &*secret.name).collect();
+    let unknown = undefined_secrets(&files, |name| secrets.contains(name));
+    let unknown = unknown.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+    report.findings.extend(unknown.map(|found| describe_finding(&files, found)));
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
