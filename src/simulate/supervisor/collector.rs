@@ -96,14 +96,19 @@ fn component_names(parent: &Value, kind: &str) -> Vec<String> {
 
 /// Formats a configuration as YAML, with as many scrape jobs as it takes to reach [`EFFECTIVE_BYTES`].
 fn format_with_jobs(mut config: Value) -> Result<String, yaml_serde::Error> {
-    let mut text = yaml_serde::to_string(&config)?;
+    // The first copy shows the size of a job, so that the file is formatted only three times.
+    let (mut text, mut job_bytes) = (yaml_serde::to_string(&config)?, usize::MAX);
     while text.len() < EFFECTIVE_BYTES
         && let Some(Value::Array(jobs)) = config.pointer_mut(JOBS_POINTER)
-        && let Some(first) = jobs.first()
+        && let Some(first) = jobs.first().map(Value::to_string)
     {
-        let name = format!("service-{:02}", jobs.len());
-        jobs.push(yaml_serde::from_str(&first.to_string().replace("service-00", &name))?);
+        let (bytes_before, copies) = (text.len(), (EFFECTIVE_BYTES - text.len()).div_ceil(job_bytes));
+        for _ in 0..copies {
+            let name = format!("service-{:02}", jobs.len());
+            jobs.push(yaml_serde::from_str(&first.replace("service-00", &name))?);
+        }
         text = yaml_serde::to_string(&config)?;
+        job_bytes = (text.len() - bytes_before) / copies;
     }
     Ok(text)
 }
