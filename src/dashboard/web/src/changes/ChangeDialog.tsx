@@ -1,4 +1,4 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useState, type FormEvent, type ReactNode } from 'react'
 import type { Change, ChangeOptions } from '~/api/changes'
 import type { ApiError } from '~/api/client'
@@ -6,6 +6,7 @@ import { useRefresh } from '~/api/refresh'
 import type { Effect, ExpectedDrop } from '~/api/types'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
@@ -72,7 +73,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
     if (!disabledReason && !mutation.isPending) mutation.mutate(effect)
   }
   return (
-    <Modal opened onClose={onClose} title={title} size={props.size ?? 560}>
+    <Dialog onClose={onClose} title={title} size={props.size ?? 560}>
       <form className={dialog.dialog} onSubmit={submit}>
         {typeof children === 'function' ? children({ preview, problem }) : children}
         {problem && <Refusal problem={problem} onAllowMissing={() => allowMissingFor(key)} onRetry={checkAgain} />}
@@ -102,7 +103,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
           </ActionButton>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }
 

@@ -1,7 +1,8 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useMutation } from '@tanstack/react-query'
 import type { ReactNode } from 'react'
 import { useRefresh } from '~/api/refresh'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 
@@ -30,7 +31,7 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
     },
   })
   return (
-    <Modal opened onClose={onClose} title={title} size={460}>
+    <Dialog onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         <p>{children}</p>
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
@@ -46,6 +47,6 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
           </Button>
         </div>
       </div>
-    </Modal>
+    </Dialog>
   )
 }

@@ -1,6 +1,6 @@
-import { Modal } from '@mantine/core'
 import { useMutation } from '@tanstack/react-query'
 import { signOut } from '~/api/session'
+import { Dialog } from '~/ui/Dialog'
 import { Note } from '~/ui/Note'
 
 /** Signs out. `failure` is a dialog that appears if the session may still be valid. */
@@ -11,11 +11,11 @@ export function useSignOut() {
     onSuccess: () => location.assign('/'),
   })
   const failure = error && (
-    <Modal opened onClose={reset} title="Sign out" size={460}>
+    <Dialog onClose={reset} title="Sign out" size={460}>
       <Note tone="bad" title="You may still be signed in">
         {error.message} Try again, or delete the cookies of this site.
       </Note>
-    </Modal>
+    </Dialog>
   )
   return { start: () => mutate(), isPending, failure }
 }

@@ -1,4 +1,4 @@
-import { Modal } from '@mantine/core'
+import { Dialog } from '~/ui/Dialog'
 import classes from './KeysDialog.module.css'
 
 const KEYS: [string[], string][] = [
@@ -14,7 +14,7 @@ const KEYS: [string[], string][] = [
 
 export default function KeysDialog({ onClose }: { onClose: () => void }) {
   return (
-    <Modal opened onClose={onClose} title="Keys" size={480}>
+    <Dialog onClose={onClose} title="Keys" size={480}>
       <dl className={classes.keys}>
         {KEYS.map(([keys, effect]) => (
           <div key={effect}>
@@ -27,6 +27,6 @@ export default function KeysDialog({ onClose }: { onClose: () => void }) {
           </div>
         ))}
       </dl>
-    </Modal>
+    </Dialog>
   )
 }

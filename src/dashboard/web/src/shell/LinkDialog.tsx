@@ -1,8 +1,9 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useMutation } from '@tanstack/react-query'
 import { useEffect } from 'react'
 import { createLink } from '~/api/session'
 import { CodeBlock } from '~/ui/Copy'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Loaded } from '~/ui/Loaded'
 
@@ -11,7 +12,7 @@ export function LinkDialog({ onClose }: { onClose: () => void }) {
   const { mutate, ...link } = useMutation({ mutationFn: createLink })
   useEffect(() => mutate(), [mutate])
   return (
-    <Modal opened onClose={onClose} title="Sign in another browser" size={520}>
+    <Dialog onClose={onClose} title="Sign in another browser" size={520}>
       <div className={dialog.dialog}>
         <Loaded query={{ ...link, refetch: mutate }} rows={2}>
           {({ url }) => (
@@ -25,6 +26,6 @@ export function LinkDialog({ onClose }: { onClose: () => void }) {
           <Button onClick={onClose}>Close</Button>
         </div>
       </div>
-    </Modal>
+    </Dialog>
   )
 }

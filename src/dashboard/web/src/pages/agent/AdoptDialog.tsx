@@ -1,4 +1,4 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
@@ -8,6 +8,7 @@ import { createConfiguration } from '~/api/configurations'
 import { useRefresh } from '~/api/refresh'
 import type { Adoption } from '~/api/types'
 import { CodeBlock } from '~/ui/Copy'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Loaded } from '~/ui/Loaded'
@@ -30,7 +31,7 @@ export function AdoptDialog({ uid, onClose }: { uid: string; onClose: () => void
   })
   const exists = save.error instanceof ApiError && save.error.code === 'precondition_failed'
   return (
-    <Modal opened onClose={onClose} title="Adopt what this agent runs" size={680}>
+    <Dialog onClose={onClose} title="Adopt what this agent runs" size={680}>
       <form
         className={dialog.dialog}
         onSubmit={(event) => {
@@ -59,7 +60,7 @@ export function AdoptDialog({ uid, onClose }: { uid: string; onClose: () => void
           </Button>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }
 

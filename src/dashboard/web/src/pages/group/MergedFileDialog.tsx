@@ -1,4 +1,4 @@
-import { Modal, NativeSelect } from '@mantine/core'
+import { NativeSelect } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
 import { agentsPageQuery, desiredConfigQuery } from '~/api/agents'
@@ -7,6 +7,7 @@ import { sentence } from '~/domain/format'
 import { membersFilter } from '~/filter/terms'
 import { DesiredFiles } from '~/parts/DesiredFiles'
 import { Coded } from '~/ui/Coded'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Empty } from '~/ui/Empty'
 import { Loaded } from '~/ui/Loaded'
@@ -23,7 +24,7 @@ export function MergedFileDialog({ group, onClose }: { group: Group; onClose: ()
   const agent = agents.find(({ instance_uid }) => instance_uid === chosen) ?? agents[0]
   const selectors = group.parts?.flatMap((part) => part.selector ?? []) ?? []
   return (
-    <Modal opened onClose={onClose} title={`The file of a member of ${group.name}`} size={860}>
+    <Dialog onClose={onClose} title={`The file of a member of ${group.name}`} size={860}>
       <div className={dialog.dialog}>
         <div className={dialog.row}>
           {selectors.length > 0 && (
@@ -55,7 +56,7 @@ export function MergedFileDialog({ group, onClose }: { group: Group; onClose: ()
           }
         </Loaded>
       </div>
-    </Modal>
+    </Dialog>
   )
 }
 

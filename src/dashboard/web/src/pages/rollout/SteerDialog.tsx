@@ -1,4 +1,4 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
@@ -8,6 +8,7 @@ import { isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
 import { agents, versionName } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
 import { Coded } from '~/ui/Coded'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
@@ -77,7 +78,7 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
   }, [isUrgent, mutate])
   if (isUrgent && !error) return null
   return (
-    <Modal opened onClose={onClose} title={title} size={460}>
+    <Dialog onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         {objection && (
           <Note tone={verdictView(objection).tone} title={<Coded text={sentencesOf(objection).finding} />}>
@@ -102,6 +103,6 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
           </Button>
         </div>
       </div>
-    </Modal>
+    </Dialog>
   )
 }

@@ -1,10 +1,11 @@
-import { Button, Modal } from '@mantine/core'
+import { Button } from '@mantine/core'
 import { useDisclosure } from '@mantine/hooks'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useRefresh } from '~/api/refresh'
 import { exportSecretsKey, secretsKeyQuery } from '~/api/secrets'
 import { RoleButton } from '~/session/RoleButton'
 import { CodeBlock } from '~/ui/Copy'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
@@ -59,7 +60,7 @@ function ExportDialog({ onClose }: { onClose: () => void }) {
     gcTime: 0,
   })
   return (
-    <Modal opened onClose={onClose} title="Export the secrets key" size={500}>
+    <Dialog onClose={onClose} title="Export the secrets key" size={500}>
       <div className={dialog.dialog}>
         <p>
           {data
@@ -77,6 +78,6 @@ function ExportDialog({ onClose }: { onClose: () => void }) {
           )}
         </div>
       </div>
-    </Modal>
+    </Dialog>
   )
 }

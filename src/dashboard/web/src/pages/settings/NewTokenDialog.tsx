@@ -1,4 +1,4 @@
-import { Button, Modal, SegmentedControl, TextInput } from '@mantine/core'
+import { Button, SegmentedControl, TextInput } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { createToken } from '~/api/access'
@@ -6,6 +6,7 @@ import { useRefresh } from '~/api/refresh'
 import { sessionQuery } from '~/api/session'
 import type { Role } from '~/session/permission'
 import { CodeBlock } from '~/ui/Copy'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { RoleField } from './RoleField'
@@ -35,7 +36,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   }
   if (create.data) {
     return (
-      <Modal opened onClose={onClose} title={`API token ${name}`} size={500}>
+      <Dialog onClose={onClose} title={`API token ${name}`} size={500}>
         <div className={dialog.dialog}>
           <p>Copy it now: it is not shown again.</p>
           <CodeBlock text={create.data.token ?? ''} what="token" />
@@ -43,11 +44,11 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
             <Button onClick={onClose}>Close</Button>
           </div>
         </div>
-      </Modal>
+      </Dialog>
     )
   }
   return (
-    <Modal opened onClose={onClose} title="New API token" size={460}>
+    <Dialog onClose={onClose} title="New API token" size={460}>
       <form className={dialog.dialog} onSubmit={submit}>
         <TextInput
           data-autofocus
@@ -72,6 +73,6 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
           </Button>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }

@@ -1,4 +1,4 @@
-import { Button, Checkbox, Modal, NativeSelect, PasswordInput, SegmentedControl } from '@mantine/core'
+import { Button, Checkbox, NativeSelect, PasswordInput, SegmentedControl } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { groupsQuery } from '~/api/groups'
@@ -6,6 +6,7 @@ import { putNotification } from '~/api/notifications'
 import { useRefresh } from '~/api/refresh'
 import type { Notification } from '~/api/types'
 import { kindsOf, patternsOf } from '~/domain/kinds'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { isName, NameInput } from '~/ui/NameInput'
@@ -56,7 +57,7 @@ export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: 
   const isTaken = !stored && !save.isPending && !save.isSuccess && takenNames.includes(name)
   const isComplete = isName(name) && !isTaken && kinds.length > 0 && (stored || url.trim())
   return (
-    <Modal opened onClose={onClose} title={stored ? `Notification ${name}` : 'New notification'} size={500}>
+    <Dialog onClose={onClose} title={stored ? `Notification ${name}` : 'New notification'} size={500}>
       <form className={dialog.dialog} onSubmit={submit}>
         {!stored && <NameInput value={name} example="ops-chat" onChange={setName} />}
         {isTaken && <p role="alert">A notification with this name exists.</p>}
@@ -117,6 +118,6 @@ export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: 
           </Button>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }

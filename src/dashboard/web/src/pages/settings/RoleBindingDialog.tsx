@@ -1,4 +1,4 @@
-import { Button, Modal, SegmentedControl, Textarea, TextInput } from '@mantine/core'
+import { Button, SegmentedControl, Textarea, TextInput } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { putRoleBinding } from '~/api/access'
@@ -6,6 +6,7 @@ import { useRefresh } from '~/api/refresh'
 import { providerQuery } from '~/api/session'
 import type { RoleBinding } from '~/api/types'
 import { parsePairs, printPairs } from '~/domain/pairs'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { isName, NameInput } from '~/ui/NameInput'
@@ -45,7 +46,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
     save.mutate()
   }
   return (
-    <Modal opened onClose={onClose} title={binding ? `Role binding ${name}` : 'New role binding'} size={500}>
+    <Dialog onClose={onClose} title={binding ? `Role binding ${name}` : 'New role binding'} size={500}>
       <form className={dialog.dialog} onSubmit={submit}>
         {!binding && <NameInput value={name} example="pay-ops" onChange={setName} />}
         {isTaken && <p role="alert">A binding of this name exists.</p>}
@@ -102,6 +103,6 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
           </Button>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }
