@@ -5,7 +5,7 @@ import type { ReactNode } from 'react'
 import type { RolloutPreview } from '~/api/types'
 import { agents, count } from '~/domain/format'
 import { Section } from '~/ui/Section'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
 import { newStage, STAGES_MAX, type FieldsProps, type StageDraft } from './draft'
 import classes from './Plan.module.css'
 
@@ -26,25 +26,11 @@ export const StageFields = (props: Props) => (
     title="Stages"
     aside={`Up to ${STAGES_MAX}. A percentage includes the earlier stages, and the last one is 100 %.`}
   >
-    <table className={`${table.table} ${classes.stages}`}>
-      <thead>
-        <tr>
-          <th>Name</th>
-          <th>Percentage or selector</th>
-          <th>Soak time</th>
-          <th>Then</th>
-          <th>Agents it would add now</th>
-          <th>
-            <span className="unseen">Actions</span>
-          </th>
-        </tr>
-      </thead>
-      <tbody>
+    <Table columns={['Name', 'Percentage or selector', 'Soak time', 'Then', 'Agents it would add now']} hasActions className={classes.stages}>
         {props.draft.stages.map((_, index) => (
           <StageRow key={index} index={index} {...props} />
         ))}
-      </tbody>
-    </table>
+      </Table>
   </Section>
 )
 

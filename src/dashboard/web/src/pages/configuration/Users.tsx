@@ -2,7 +2,7 @@ import { Link } from '@tanstack/react-router'
 import type { Use } from '~/domain/parts'
 import { PartKind, Recipients } from '~/parts/PartKind'
 import { Empty } from '~/ui/Empty'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
 import { Toned } from '~/ui/Toned'
 import classes from './ConfigurationPage.module.css'
 
@@ -12,16 +12,7 @@ export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
     return <Empty title="No group uses it">Roll it out to a group, as its configuration or as a part.</Empty>
   }
   return (
-    <table className={`${table.table} ${classes.users}`}>
-      <thead>
-        <tr>
-          <th>Group</th>
-          <th>Assigned version</th>
-          <th>Kind</th>
-          <th>Goes to</th>
-        </tr>
-      </thead>
-      <tbody>
+    <Table columns={['Group', 'Assigned version', 'Kind', 'Goes to']} className={classes.users}>
         {uses.map(({ group, version, part }, index) => (
           <tr key={index}>
             <td>
@@ -42,7 +33,6 @@ export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
             </td>
           </tr>
         ))}
-      </tbody>
-    </table>
+      </Table>
   )
 }

@@ -1,10 +1,10 @@
 import type { Secret } from '~/api/types'
 import { UsedBy } from '~/fleet/UsedBy'
 import { RoleButton } from '~/session/RoleButton'
+import { Table } from '~/ui/Table'
 import table from '~/ui/Table.module.css'
 import { Time } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
-import classes from './SecretsPage.module.css'
 
 interface Props {
   secrets: Secret[]
@@ -13,27 +13,11 @@ interface Props {
 }
 
 export const SecretsTable = ({ secrets, ...actions }: Props) => (
-  <div className={classes.secrets}>
-    <table className={table.table}>
-      <thead>
-        <tr>
-          <th>Name</th>
-          <th className={table.number}>Version</th>
-          <th>Hosts</th>
-          <th>Used by</th>
-          <th>Changed</th>
-          <th>
-            <span className="unseen">Actions</span>
-          </th>
-        </tr>
-      </thead>
-      <tbody>
+    <Table columns={['Name', 'Version', 'Hosts', 'Used by', 'Changed']} numbers={['Version']} hasActions>
         {secrets.map((secret) => (
           <Row key={secret.name} secret={secret} {...actions} />
         ))}
-      </tbody>
-    </table>
-  </div>
+      </Table>
 )
 
 function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret }) {
@@ -58,11 +42,10 @@ function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Se
       <td className="quiet">
         <Time at={changed_at} /> by {changed_by}
       </td>
-      <td className={classes.actions}>
+      <td>
         <RoleButton
           needs="operator"
           variant="subtle"
-          bd={0}
           aria-label={`Change ${name}`}
           onClick={() => onEdit(secret)}
         >
@@ -71,7 +54,6 @@ function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Se
         <RoleButton
           needs="operator"
           variant="subtle"
-          bd={0}
           color="danger"
           aria-label={`Delete ${name}`}
           why={used_by.length ? 'Groups use it.' : undefined}
