@@ -1,4 +1,5 @@
 /** The list of agents: filters, live updates, bulk actions, hostile data, and a node that fails. */
+import { readFile } from 'node:fs/promises'
 import { beforeAll, beforeEach, expect, it } from 'vitest'
 import { button, open, press, sees } from './chromium'
 import { newTab } from './fixture'
@@ -34,6 +35,14 @@ it('a filter is typed by keyboard, and its link shows a colleague the same agent
   const colleague = await newTab(node)
   await open(colleague, page.url())
   expect(await colleague.locator('tbody a').allTextContents()).toEqual([1, 2, 3, 4, 5].map((n) => `web-0${n}`))
+})
+
+it('the agents that match are saved as CSV', async () => {
+  const page = await openAgents('env=lab')
+  const download = page.waitForEvent('download')
+  await press(page, 'Export CSV')
+  const lines = (await readFile(await (await download).path(), 'utf8')).trim().split('\r\n')
+  expect(lines.map((line) => line.replace(/,.*,/, ' ')).sort()).toEqual(['Name Label env', 'lab-01 lab', 'lab-02 lab'])
 })
 
 it('a version on the overview links to its agents, and a comparison of versions is completed', async () => {

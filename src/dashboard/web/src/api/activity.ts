@@ -10,11 +10,13 @@ interface ActivityFilter {
 
 const PAGE = 100
 
+export const listActivity = (query: ActivityFilter & { limit: number; continue?: string }) =>
+  unwrap(api.GET('/api/v1/activity', { params: { query } }))
+
 export const activityQuery = (filter: ActivityFilter) =>
   infiniteQueryOptions({
     queryKey: ['activity', filter],
-    queryFn: ({ pageParam }) =>
-      unwrap(api.GET('/api/v1/activity', { params: { query: { ...filter, limit: PAGE, continue: pageParam } } })),
+    queryFn: ({ pageParam }) => listActivity({ ...filter, limit: PAGE, continue: pageParam }),
     initialPageParam: undefined as string | undefined,
     getNextPageParam: (last) => last.continue ?? undefined,
     maxPages: 20,

@@ -8,16 +8,14 @@ import type { NewRollout, Rollout, RolloutPreview } from './types'
 
 type ListQuery = operations['list_rollouts']['parameters']['query']
 
+export const listRollouts = (query: { group?: string; state?: string; limit: number; continue?: string }) =>
+  unwrap(api.GET('/api/v1/rollouts', { params: { query: query as ListQuery } }))
+
 /** Rollouts, newest first. */
 export const rolloutsQuery = (filter: { group?: string; state?: string } = {}) =>
   infiniteQueryOptions({
     queryKey: ['rollouts', 'list', filter],
-    queryFn: ({ pageParam }) =>
-      unwrap(
-        api.GET('/api/v1/rollouts', {
-          params: { query: { ...(filter as ListQuery), limit: 100, continue: pageParam } },
-        }),
-      ),
+    queryFn: ({ pageParam }) => listRollouts({ ...filter, limit: 100, continue: pageParam }),
     initialPageParam: undefined as string | undefined,
     getNextPageParam: (last) => last.continue ?? undefined,
     select: ({ pages }) => pages.flatMap((page) => page.items),
