@@ -125,7 +125,7 @@ function dispatched(after: unknown): string {
   const { action, target } = (after ?? {}) as { action?: string; target?: { agent?: string; eligible?: number } }
   const recipients = target?.agent ? 1 : target?.eligible
   const what =
-    action === 'push_config' ? 'pushed the configuration' : action === 'restart' ? 'sent a restart' : 'sent a command'
+    action === 'push_config' ? 'pushed the configuration' : action === 'restart' ? 'sent a restart' : 'sent a dispatch'
   return `${what} to ${recipients ? `${recipients} ${recipients === 1 ? 'agent' : 'agents'}` : 'agents'}`
 }
 
@@ -138,10 +138,10 @@ export function activityView(entry: Activity): { actor: string; text: string; to
   return { actor: entry.actor ?? '', text: (CHANGES[entry.action] ?? plain)(entry), tone: 'off' }
 }
 
-/** Commands that a user often repeats for many agents. */
+/** Actions that a user often repeats for many agents. */
 const REPEATED = ['dispatch.create', 'agent.label', 'agent.forget']
 
-/** Collapses each run of repeated commands into one entry. */
+/** Collapses each run of repeated actions into one entry. */
 export function rowsOf(entries: Activity[]): [Activity, ...Activity[]][] {
   const rows: [Activity, ...Activity[]][] = []
   for (const entry of entries) {

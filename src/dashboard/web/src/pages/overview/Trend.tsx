@@ -1,6 +1,6 @@
 import { useState, type MouseEvent } from 'react'
 import type { TrendPoint } from '~/api/types'
-import { count, percent, duration } from '~/domain/format'
+import { agents, count, percent, duration } from '~/domain/format'
 import { Section } from '~/ui/Section'
 import { HEIGHT, trendOf, WIDTH } from './trend'
 import classes from './Trend.module.css'
@@ -19,7 +19,7 @@ export function Trend({ points }: { points: TrendPoint[] }) {
     setPointed(Math.min(points.length - 1, Math.max(0, index)))
   }
   const total = worst.healthy + worst.unhealthy + worst.disconnected
-  const worstText = most ? `At most ${count(most)} agents (${percent(most, total)}) at ${hour(worst.at)}` : 'None'
+  const worstText = most ? `At most ${agents(most)} (${percent(most, total)}) at ${hour(worst.at)}` : 'None'
   return (
     <Section
       title="Unhealthy or disconnected"
