@@ -40,10 +40,17 @@ export async function inspect(page: Page, rules?: string[]): Promise<string[]> {
     const { axe } = globalThis as unknown as { axe: { run: (options: object) => Promise<{ violations: Violation[] }> } }
     return (await axe.run({ runOnly, resultTypes: ['violations'] })).violations
   }, rules)
-  const wide = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth)
   const found = violations.map(
     ({ id, help, nodes }) =>
       `${id}, ${help}: ${nodes.length} × ${nodes[0]?.html.slice(0, 160)} ${nodes[0]?.any[0]?.message ?? ''}`,
   )
-  return wide > 0 ? [...found, `${wide} px too wide`] : found
+  return [...found, ...(await overflows(page))]
 }
+
+/** Finds a page or a dialog that scrolls sideways. */
+export const overflows = (page: Page) =>
+  page.evaluate(() =>
+    [document.documentElement, ...document.querySelectorAll('[role=dialog]')]
+      .filter(({ scrollWidth, clientWidth }) => scrollWidth > clientWidth)
+      .map(({ role, scrollWidth, clientWidth }) => `${role ?? 'page'}: ${scrollWidth} px in ${clientWidth} px`),
+  )

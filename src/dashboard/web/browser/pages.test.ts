@@ -1,4 +1,4 @@
-/** `ampora demo`, and every page in both colour schemes at the smallest supported size. */
+/** `ampora demo`, and every page in both colour schemes and on a phone. */
 import { existsSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
@@ -6,20 +6,21 @@ import { open, press, sees } from './chromium'
 import { newTab, sharedTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
-import { defects, show, VIEWS } from './pages'
+import { defects, phoneDefects, show, VIEWS } from './pages'
 
 let node: AmporaNode
 let tab: Page
 let errors: string[]
+const seenDialogs = new Set<string>()
 beforeAll(async () => {
   node = await AmporaNode.demo()
   tab = await sharedTab(node)
   errors = watchErrors(tab, node.url)
 })
 
-it.each(Object.entries(VIEWS))('%s is accessible, fits, and makes only valid requests to its node', async (_, view) => {
+it.each(Object.entries(VIEWS))('%s is accessible, fits, keeps the focus, and is never refused', async (_, view) => {
   await show(tab, node, view)
-  expect([...(await defects(tab)), ...errors.splice(0)]).toEqual([])
+  expect([...(await defects(tab)), ...(await phoneDefects(tab, seenDialogs)), ...errors.splice(0)]).toEqual([])
 })
 
 it('the sign-in form is accessible', async () => {
@@ -39,15 +40,6 @@ it('the overview needs less than 250 kB of scripts', async () => {
   expect(bytes).toBeLessThan(250_000)
 })
 
-it('the pages of the data fit a phone', async () => {
-  const page = await newTab(node)
-  await page.setViewportSize({ width: 390, height: 800 })
-  for (const name of ['overview', 'flow', 'agent-losing', 'rollout-data']) {
-    await show(page, node, VIEWS[name]!)
-    expect(await page.evaluate(() => document.documentElement.scrollWidth), name).toBe(390)
-  }
-})
-
 it('a stopped rollout leads to its path in the flow, which the keyboard follows to a destination', async () => {
   await show(tab, node, VIEWS['rollout-data']!)
   await tab.getByRole('link', { name: 'Show in Flow' }).click()
@@ -60,8 +52,9 @@ it('a stopped rollout leads to its path in the flow, which the keyboard follows 
   expect(errors.splice(0)).toEqual([])
 })
 
-it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted', async () => {
+it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted, on a phone', async () => {
   const page = await newTab(node)
+  await page.setViewportSize({ width: 390, height: 800 })
   await show(page, node, VIEWS.rollout!)
   await press(page, 'Pause', 'Resume…', /^Resume$/, 'Roll back…', /^Roll back$/)
   await node.hasAgents(0, 'configuration=node-agent@2')

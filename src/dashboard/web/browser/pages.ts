@@ -1,7 +1,7 @@
 /** Every page and the main dialogs, with the fleet of `ampora demo`. */
 import type { Page } from 'playwright-core'
 import { button, open, sees, settle } from './chromium'
-import { inspect, UNKNOWN_UID } from './inspect'
+import { inspect, overflows, UNKNOWN_UID } from './inspect'
 import { until, type AmporaNode } from './node'
 
 interface View {
@@ -102,4 +102,31 @@ export async function defects(page: Page) {
   await setScheme(page, 'dark')
   // Only the colours differ.
   return [...light, ...(await inspect(page, ['color-contrast', 'link-in-text-block']))]
+}
+
+/** The labels of the buttons that open a dialog. */
+const OPENER = /…$|^New |^Add (agents|a node)$|^Edit$/
+
+/** Shrinks a page to a phone, and opens each dialog that is not in `seen`. Each must fit, and give the focus back. */
+export async function phoneDefects(page: Page, seen = new Set<string>()) {
+  const size = page.viewportSize()!
+  const dialog = page.getByRole('dialog')
+  await page.setViewportSize({ width: 390, height: 800 })
+  // Charts follow the window in a later frame.
+  await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))))
+  const found = await overflows(page)
+  const openers = page.locator('main button:not([aria-disabled=true])', { hasText: OPENER })
+  for (const opener of (await dialog.count()) ? [] : await openers.elementHandles()) {
+    const name = `${new URL(page.url()).pathname.split('/')[1]}: ${(await opener.getAttribute('aria-label')) ?? (await opener.textContent())}`
+    if (seen.has(name) || !(await opener.isVisible())) continue
+    seen.add(name)
+    await opener.press('Enter')
+    await page.locator('[role=dialog]:focus-within').waitFor()
+    found.push(...(await overflows(page)).map((defect) => `${name}: ${defect}`))
+    await page.keyboard.press('Escape')
+    await dialog.waitFor({ state: 'detached' })
+    if (await opener.evaluate((it) => it.isConnected && it !== document.activeElement)) found.push(`${name}: no focus`)
+  }
+  await page.setViewportSize(size)
+  return found
 }
