@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode } from './node'
-import { defects } from './pages'
+import { defects, phoneDefects } from './pages'
 
 it('a notification is created, tested, changed without its URL, and deleted', async () => {
   const statuses = [503, 200]
@@ -18,19 +18,22 @@ it('a notification is created, tested, changed without its URL, and deleted', as
   await open(page, '/settings')
   await press(page, 'New notification')
   await page.getByRole('dialog').getByLabel('Name').fill('chat')
+  await page.getByText('JSON').click()
   await page.getByLabel('URL').fill(`http://127.0.0.1:${(receiver.address() as AddressInfo).port}/hunter2`)
   expect(await defects(page)).toEqual([])
-  await press(page, 'Save notification', 'Test chat')
+  await press(page, 'Save notification')
+  await sees(page, /^whsec_/)
+  await press(page, 'Close', 'Test chat')
   await sees(page, 'the receiver answered 503')
 
   await press(page, 'Edit chat')
   await page.getByLabel('node.up').uncheck()
   await press(page, 'Save notification')
-  await sees(page, 'rollout.*, data_loss.*, node.down')
+  await sees(page, /rollout\.\*, .*node\.down/)
   await press(page, 'Test chat')
   await sees(page, 'The receiver of chat accepted the test message')
   expect(await page.content()).not.toContain('hunter2')
-  expect(await defects(page)).toEqual([])
+  expect([...(await defects(page)), ...(await phoneDefects(page))]).toEqual([])
 
   await press(page, 'Delete chat', 'Delete notification')
   await sees(page, 'Nobody gets a message')

@@ -25,7 +25,7 @@ export const putSecret = (name: string, body: PutSecret): Change<Secret> => ({
     unwrapWrite(api.PUT('/api/v1/secrets/{name}', { params: { path: { name }, query }, body })),
 })
 
-export const deleteSecret = (name: string) =>
-  unwrapWrite(api.DELETE('/api/v1/secrets/{name}', { params: { path: { name } } }))
+export const deleteSecret = ({ name, team }: Secret) =>
+  unwrapWrite(api.DELETE('/api/v1/secrets/{name}', { params: { path: { name }, query: { team } } }))
 
 export const exportSecretsKey = () => unwrapWrite(api.POST('/api/v1/secrets-key/export'))

@@ -11,7 +11,10 @@ import dialog from '~/ui/Dialog.module.css'
 import { isName, NameInput } from '~/ui/NameInput'
 import { Note } from '~/ui/Note'
 import { ChangeDialog } from './ChangeDialog'
+import { GroupTeamFields } from './GroupTeamFields'
 import classes from './GroupDialog.module.css'
+
+const wordsOf = (text: string) => text.split(/[\s,]+/).filter(Boolean)
 
 /** Creates a group, or changes its members, variables and telemetry. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
@@ -24,12 +27,16 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [variables, setVariables] = useState(originalVariables)
   const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
+  const [team, setTeam] = useState(original?.team ?? '')
+  const [teams, setTeams] = useState<string>()
   const navigate = useNavigate()
   const fields: PutGroup = {
     selector,
     priority,
     telemetry,
-    addresses: addresses.split(/[\s,]+/).filter(Boolean),
+    addresses: wordsOf(addresses),
+team: team || undefined,
+teams: team || teams === undefined ? undefined : wordsOf(teams),
     variables: variables === originalVariables ? undefined : parsePairs(variables),
   }
   return (
@@ -73,6 +80,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
               classNames={{ input: classes.code }}
             />
           </div>
+<GroupTeamFields isNew={!original} team={team} teams={teams ?? original?.teams?.join(', ') ?? ''} onTeam={setTeam} onTeams={setTeams} />
           <Textarea
             label="Variables"
             description="One key=value per line. Configurations use them as ${ampora:key}."

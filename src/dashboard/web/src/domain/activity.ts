@@ -98,6 +98,8 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'session.refuse': () => 'lost access at the identity provider',
   'role_binding.put': ({ target }) => `set role binding ${target}`,
   'role_binding.delete': ({ target }) => `deleted role binding ${target}`,
+  'team.put': ({ target }) => `saved team ${target}`,
+  'team.delete': ({ target }) => `deleted team ${target}`,
   'person.delete': ({ before }) => `removed ${nameIn(before) ?? 'a person'}`,
   'token.create': ({ after, target }) => `created API token ${nameIn(after) ?? target}`,
   'token.delete': ({ before, target }) => `revoked API token ${nameIn(before) ?? target}`,

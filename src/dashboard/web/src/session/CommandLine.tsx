@@ -6,7 +6,7 @@ import { exactTime } from '~/domain/format'
 import { CodeBlock } from '~/ui/Copy'
 import { Failure } from '~/ui/Failure'
 import { Logo } from '~/ui/Logo'
-import { ROLES } from './permission'
+import { roleText } from './permission'
 import classes from './SignIn.module.css'
 
 const query = new URLSearchParams(location.search)
@@ -32,7 +32,7 @@ export default function CommandLine() {
         <Logo size={34} />
         <h1>Sign in the command line</h1>
         <p>
-          It will act as <b>{session.name}</b>, {ROLES[session.role].label.toLowerCase()}, until{' '}
+          It will act as <b>{session.name}</b>, {roleText(session)}, until{' '}
           {session.expires_at && `${exactTime(session.expires_at)} or until `}you sign out here.
         </p>
         {create.error && <Failure title="The command line is not signed in" error={create.error} />}

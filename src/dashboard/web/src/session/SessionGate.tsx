@@ -3,6 +3,7 @@ import { lazy, Suspense, useEffect, useState, type ReactNode } from 'react'
 import { ApiError } from '~/api/client'
 import { Live } from '~/api/live/Live'
 import { useRefresh } from '~/api/refresh'
+import { SCOPE } from '~/api/scope'
 import { sessionQuery, signIn } from '~/api/session'
 import type { Session } from '~/api/types'
 import { takeCode } from './login-link'
@@ -31,14 +32,19 @@ export function SessionGate({ children }: { children: ReactNode }) {
       .finally(() => setLinked(true))
   }, [client])
 
-  // Another user must not see the cached data, whether they have signed in here or in another tab.
-  const [firstName, setFirstName] = useState<string>()
-  if (session.data && firstName === undefined) setFirstName(session.data.name)
-  const isAnotherUser = firstName !== undefined && session.data?.name !== firstName
+  // Another user must not see the cached data, whether they have signed in here or in another tab. A binding can also
+  // move a user to another team.
+  const user = session.data && `${session.data.team} ${session.data.name}`
+  const [firstUser, setFirstUser] = useState(user)
+  if (user && !firstUser) setFirstUser(user)
+  const isAnotherUser = Boolean(firstUser) && user !== firstUser
+  // A team cannot see other clusters.
+  const isAstray = Boolean(SCOPE && session.data?.team)
   useEffect(() => {
-    if (isAnotherUser) location.reload()
-  }, [isAnotherUser])
-  if (isAnotherUser) return null
+    if (isAstray) location.replace('/')
+    else if (isAnotherUser) location.reload()
+  }, [isAnotherUser, isAstray])
+  if (isAnotherUser || isAstray) return null
 
   const enter = (next: Session) => {
     client.setQueryData(sessionQuery.queryKey, next)

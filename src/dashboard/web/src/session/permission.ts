@@ -12,14 +12,17 @@ export const ROLES: Record<Role, { label: string; rank: number; description: str
   operator: {
     label: 'Operator',
     rank: 1,
-    description: 'Changes agents, groups, configurations, secrets and rollouts.',
+    description: 'Changes agents, groups, configurations, secrets and rollouts, and reads configurations unredacted.',
   },
   admin: {
     label: 'Administrator',
     rank: 2,
-    description: 'Changes everything, the cluster and its tokens too, and exports the secrets key.',
+    description: 'Also manages tokens. Without a team, also manages access, teams, the cluster and the secrets key.',
   },
 }
+
+/** Returns a text such as "operator in team pay". */
+export const roleText = ({ role, team }: Session) => ROLES[role].label.toLowerCase() + (team ? ` in team ${team}` : '')
 
 export const useIsAtLeast = (role: Role) => {
   const { data } = useQuery(sessionQuery)

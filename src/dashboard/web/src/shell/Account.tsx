@@ -3,7 +3,7 @@ import { useDisclosure } from '@mantine/hooks'
 import { IconUserCircle } from '@tabler/icons-react'
 import { useQuery } from '@tanstack/react-query'
 import { sessionQuery } from '~/api/session'
-import { ROLES } from '~/session/permission'
+import { roleText } from '~/session/permission'
 import { useSignOut } from '~/session/sign-out'
 import { LinkDialog } from './LinkDialog'
 
@@ -13,19 +13,18 @@ export function Account({ className }: { className?: string }) {
   const [linking, link] = useDisclosure(false)
   const signOut = useSignOut()
   if (!data) return null
-  const role = ROLES[data.role]
   return (
     <>
       <Menu position="right-end" offset={8}>
         <Menu.Target>
-          <button type="button" className={className} title={`${data.name}, ${role.label}`}>
+          <button type="button" className={className} title={`${data.name}, ${roleText(data)}`}>
             <IconUserCircle size={17} stroke={1.6} aria-hidden />
             <span className="clip">{data.name}</span>
           </button>
         </Menu.Target>
         <Menu.Dropdown>
           <Menu.Label>
-            {data.name}, {role.label.toLowerCase()}
+            {data.name}, {roleText(data)}
           </Menu.Label>
           {data.via === 'cookie' ? (
             <>

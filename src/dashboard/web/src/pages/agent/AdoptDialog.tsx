@@ -6,7 +6,9 @@ import { adoptionQuery } from '~/api/agents'
 import { ApiError } from '~/api/client'
 import { createConfiguration } from '~/api/configurations'
 import { useRefresh } from '~/api/refresh'
-import type { Adoption } from '~/api/types'
+import type { Adoption, Agent } from '~/api/types'
+import { TEAM_LABEL } from '~/domain/team'
+import { TeamField } from '~/session/TeamField'
 import { CodeBlock } from '~/ui/Copy'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
@@ -17,13 +19,15 @@ import { Note } from '~/ui/Note'
 import classes from './AdoptDialog.module.css'
 
 /** Creates a configuration from what an agent runs. */
-export function AdoptDialog({ uid, onClose }: { uid: string; onClose: () => void }) {
+export function AdoptDialog({ agent, onClose }: { agent: Agent; onClose: () => void }) {
+  const uid = agent.instance_uid
+  const [team, setTeam] = useState(agent.server_labels[TEAM_LABEL] ?? '')
   const [name, setName] = useState('')
   const draft = useQuery(adoptionQuery(uid))
   const navigate = useNavigate()
   const refresh = useRefresh()
   const save = useMutation({
-    mutationFn: () => createConfiguration(name, draft.data!.files, `adopted from agent ${uid}`),
+    mutationFn: () => createConfiguration(name, draft.data!.files, `adopted from agent ${uid}`, team || undefined),
     onSuccess: async () => {
       await refresh(['configurations'])
       await navigate({ to: '/configurations/$name', params: { name } })
@@ -41,6 +45,7 @@ export function AdoptDialog({ uid, onClose }: { uid: string; onClose: () => void
       >
         <p>This creates a configuration. No agent changes until you roll it out.</p>
         <NameInput value={name} onChange={setName} />
+<TeamField value={team} none="all teams can read it" onChange={setTeam} />
         <Loaded query={draft}>{(adoption) => <Draft {...adoption} />}</Loaded>
         {save.error && (
           <Failure

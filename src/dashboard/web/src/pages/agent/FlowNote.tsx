@@ -6,6 +6,7 @@ import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
 import { isHeld } from '~/domain/data-gate'
 import { versionName } from '~/domain/format'
+import { useCanOpenGroup } from '~/session/team'
 import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
 import { Time } from '~/ui/Time'
@@ -33,7 +34,8 @@ export function FlowNote({ agent }: { agent: Agent }) {
 
 function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { agent: Agent; flow: AgentFlow }) {
   const exporter = exporters.find(({ losing }) => losing)
-  const recent = changeBefore(series.markers, losing_since)
+  const canOpenGroup = useCanOpenGroup()
+  const recent = agent.group && !canOpenGroup(agent.group) ? undefined : changeBefore(series.markers, losing_since)
   const rollout = useQuery({ ...rolloutQuery(recent?.rollout ?? ''), enabled: Boolean(recent) }).data
   const change = rollout && rollout.data?.verdict !== 'backend' ? recent : undefined
   return (

@@ -12,8 +12,8 @@ import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
 
-/** The part that `ampora agents debug` also uses. */
-const DEBUG_LOGS = 'debug-logs'
+/** Names the part that `ampora agents debug` also uses. Each team has its own. */
+const debugLogsOf = (team?: string) => (team ? `debug-logs.${team}` : 'debug-logs')
 const DEBUG_FILE = {
   name: '',
   content_type: 'text/yaml',
@@ -24,17 +24,19 @@ const DEFAULT_SECONDS = 1_800
 
 /** Gives the members of a group that have one name a part for some time. */
 export function TemporaryPartDialog({ host, group, onClose }: { host: string; group: string; onClose: () => void }) {
-  const [name, setName] = useState(DEBUG_LOGS)
+  const { data: current, error } = useQuery(groupQuery(group))
+  const debugLogs = debugLogsOf(current?.team)
+  const [chosen, setName] = useState<string>()
+  const name = chosen ?? debugLogs
   const [seconds, setSeconds] = useState(DEFAULT_SECONDS)
   const [openedAt] = useState(Date.now)
   const names = useQuery(configurationsQuery()).data?.map((one) => one.name) ?? []
   const found = useQuery(configurationsQuery(name))
   const version = found.data?.find((one) => one.name === name)?.newest
-  const isMissing = name === DEBUG_LOGS && found.isSuccess && !found.isPlaceholderData && !version
-  const { data: current, error } = useQuery(groupQuery(group))
+  const isMissing = name === debugLogs && found.isSuccess && !found.isPlaceholderData && !version
   const part = { name, version, selector: hostSelector(host), override: true, until: endAfter(seconds, openedAt) }
   const change = () => {
-    if (isMissing) return `Create ${DEBUG_LOGS}, or choose another part.`
+    if (isMissing) return `Create ${debugLogs}, or choose another part.`
     if (!current || !version) return (error ?? found.error)?.message ?? 'Loading…'
     return putGroup(group, { parts: withTemporary(current.parts ?? [], part) }, current.revision)
   }
@@ -54,7 +56,7 @@ export function TemporaryPartDialog({ host, group, onClose }: { host: string; gr
           size="xs"
           label="Part"
           value={name}
-          data={[...new Set([DEBUG_LOGS, ...names])].filter((one) => one !== current?.configuration?.name)}
+          data={[...new Set([debugLogs, ...names])].filter((one) => one !== current?.configuration?.name)}
           onChange={(event) => setName(event.currentTarget.value)}
         />
         <NativeSelect
@@ -65,26 +67,27 @@ export function TemporaryPartDialog({ host, group, onClose }: { host: string; gr
           onChange={(event) => setSeconds(Number(event.currentTarget.value))}
         />
       </div>
-      {isMissing && <CreateDebugLogs />}
+      {isMissing && current && <CreateDebugLogs team={current.team} />}
     </ChangeDialog>
   )
 }
 
 /** A dry run needs the configuration, so the first use creates it in a step of its own. */
-function CreateDebugLogs() {
+function CreateDebugLogs({ team }: { team?: string }) {
+  const debugLogs = debugLogsOf(team)
   const refresh = useRefresh()
   const create = useMutation({
-    mutationFn: () => createConfiguration(DEBUG_LOGS, [DEBUG_FILE], 'Switch on debug logs'),
+    mutationFn: () => createConfiguration(debugLogs, [DEBUG_FILE], 'Switch on debug logs', team),
     onSettled: () => refresh(['configurations']),
   })
   const button = (
     <ActionButton loading={create.isPending} onClick={() => create.mutate()}>
-      Create {DEBUG_LOGS}
+      Create {debugLogs}
     </ActionButton>
   )
   if (create.error) return <Failure title="Nothing was created" error={create.error} actions={button} />
   return (
-    <Note tone="next" title={`${DEBUG_LOGS} does not exist yet`} actions={button}>
+    <Note tone="next" title={`${debugLogs} does not exist yet`} actions={button}>
       It sets the level of the collector’s own log to <code>debug</code>.
     </Note>
   )

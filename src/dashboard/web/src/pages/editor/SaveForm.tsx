@@ -1,12 +1,13 @@
 import { TextInput } from '@mantine/core'
-import { useMutation } from '@tanstack/react-query'
-import { useBlocker, useNavigate } from '@tanstack/react-router'
+import { useMutation, useQuery } from '@tanstack/react-query'
+import { useBlocker, useNavigate, useSearch } from '@tanstack/react-router'
 import { useState } from 'react'
-import { createConfiguration, saveVersion } from '~/api/configurations'
+import { configurationQuery, createConfiguration, saveVersion } from '~/api/configurations'
 import { useRefresh } from '~/api/refresh'
 import type { File } from '~/api/types'
 import { plural } from '~/domain/format'
 import { RoleButton } from '~/session/RoleButton'
+import { useSharedReason } from '~/session/team'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
 import classes from './EditorPage.module.css'
@@ -22,10 +23,12 @@ interface Props {
 
 export function SaveForm({ name, base, newest, files, isChanged, errors }: Props) {
   const [comment, setComment] = useState('')
+  const { team } = useSearch({ from: '/configurations/$name/edit' })
+  const shared = useSharedReason(useQuery({ ...configurationQuery(name), enabled: newest > 0 }).data)
   const navigate = useNavigate()
   const refresh = useRefresh()
   const save = useMutation({
-    mutationFn: () => (newest ? saveVersion(name, files, comment) : createConfiguration(name, files, comment)),
+    mutationFn: () => (newest ? saveVersion(name, files, comment) : createConfiguration(name, files, comment, team)),
     onSuccess: async () => {
       await refresh(['configurations'])
       await navigate({ to: '/configurations/$name', params: { name }, ignoreBlocker: true })
@@ -36,7 +39,7 @@ export function SaveForm({ name, base, newest, files, isChanged, errors }: Props
     shouldBlockFn: () => isDraft && !confirm('Leave without saving? The draft is lost.'),
     enableBeforeUnload: () => isDraft,
   })
-  const missing = !isChanged && base ? 'Nothing has changed.' : undefined
+  const missing = shared ?? (!isChanged && base ? 'Nothing has changed.' : undefined)
 
   return (
     <form

@@ -5,6 +5,7 @@ import type { FleetFlow, Signal } from '~/api/types'
 import { TelemetryButton } from '~/changes/TelemetryButton'
 import { hasTraffic, ITEMS, TELEMETRY_COST } from '~/domain/flow'
 import { exactTime, listed } from '~/domain/format'
+import { useTeam } from '~/session/team'
 import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
 import { Note } from '~/ui/Note'
@@ -14,7 +15,7 @@ import { RANGES, useView } from './view'
 
 /** Says why the figures are old or incomplete. */
 export function Caveats({ flow: { at, missing_nodes }, isOld }: { flow: FleetFlow; isOld: boolean }) {
-  const cluster = !SCOPE && <LinkButton to="/cluster">Show cluster</LinkButton>
+  const cluster = !useTeam() && !SCOPE && <LinkButton to="/cluster">Show cluster</LinkButton>
   return (
     <>
       {isOld && at && (

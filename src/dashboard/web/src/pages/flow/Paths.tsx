@@ -5,6 +5,7 @@ import type { FleetFlow, Signal } from '~/api/types'
 import { ITEMS } from '~/domain/flow'
 import { FlowTable } from '~/flow/FlowTable'
 import { ClusterLink } from '~/regions/ClusterLink'
+import { useCanOpenGroup } from '~/session/team'
 import { Empty } from '~/ui/Empty'
 import { Destinations } from './Destinations'
 import { Diagram } from './Diagram'
@@ -29,11 +30,12 @@ export function Paths({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal
         )
       : whole
   }, [flow, signal, focus])
+  const canOpenGroup = useCanOpenGroup()
   const isOnPath = ({ name, region }: { name: string; region?: string }) =>
     graph.rows.some((row) => row.name === name && (row.region ?? region) === region)
   const groups = flow.groups.filter(isOnPath).map(({ name, region, signals }) => ({
     key: `${region} ${name}`,
-    name: (
+    name: !canOpenGroup(name) ? name : (
       <ClusterLink region={region} to="/groups/$name" params={{ name }}>
         {name}
       </ClusterLink>

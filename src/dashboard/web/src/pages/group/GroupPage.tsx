@@ -4,6 +4,7 @@ import { isMissing } from '~/api/client'
 import { groupQuery } from '~/api/groups'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
+import { teamText } from '~/domain/group'
 import columns from '~/ui/Columns.module.css'
 import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
@@ -54,6 +55,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
       <span className={classes.lead}>
         {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
         <span>priority {group.priority}</span>
+{teamText(group) && <span>{teamText(group)}</span>}
         <span>
           changed <Time at={group.changed_at} /> by {group.changed_by}
         </span>

@@ -5,6 +5,8 @@ import { groupsQuery } from '~/api/groups'
 import { putSecret } from '~/api/secrets'
 import type { Secret } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
+import { useTeam } from '~/session/team'
+import { TeamField } from '~/session/TeamField'
 import { isName, NameInput } from '~/ui/NameInput'
 import { Note } from '~/ui/Note'
 import classes from './SecretsPage.module.css'
@@ -14,8 +16,8 @@ const VALUE_BYTES_MIN = 8
 
 interface Props {
   secret?: Secret
-  /** The names of all secrets. A new secret must not replace one of them. */
-  taken: string[]
+  /** All secrets. A new secret must not replace one of them. */
+  taken: Secret[]
   onClose: () => void
 }
 
@@ -25,13 +27,14 @@ export function SecretDialog({ secret, onClose, ...props }: Props) {
   const [taken] = useState(props.taken)
   const originalHosts = secret?.hosts.join(', ') ?? ''
   const [name, setName] = useState(secret?.name ?? '')
+  const [team, setTeam] = useState(useTeam() ?? secret?.team ?? '')
   const [value, setValue] = useState('')
   const [hosts, setHosts] = useState(originalHosts)
   const [revokesOld, setRevokesOld] = useState(false)
   const groups = useQuery({ ...groupsQuery(), enabled: Boolean(secret) }).data ?? []
   const users = groups.filter((group) => secret?.used_by.some((user) => user.group === group.name))
   const change = () => {
-    if (!secret && taken.includes(name)) return `${name} already exists.`
+    if (!secret && taken.some((other) => other.name === name && (other.team ?? '') === team)) return `${name} already exists.`
     if (!secret && !(isName(name) && value)) return `Enter ${isName(name) ? '' : 'a name and '}a value.`
     if (!value && hosts === originalHosts && !revokesOld) return 'Enter a value or change the hosts to see the effect.'
     if (value && new Blob([value]).size < VALUE_BYTES_MIN) return `A value has at least ${VALUE_BYTES_MIN} bytes.`
@@ -39,6 +42,7 @@ export function SecretDialog({ secret, onClose, ...props }: Props) {
       value: value || undefined,
       hosts: hosts === originalHosts ? undefined : hosts.split(/[\s,]+/).filter(Boolean),
       revoke_old: revokesOld,
+team: team || undefined,
     })
   }
   return (
@@ -51,6 +55,7 @@ export function SecretDialog({ secret, onClose, ...props }: Props) {
       onClose={onClose}
     >
       {!secret && <NameInput example="vendor-key" value={name} onChange={setName} />}
+{!secret && <TeamField value={team} none="for groups without a team" onChange={setTeam} />}
       <ValueField name={isName(name) ? name : 'NAME'} isNew={!secret} value={value} onChange={setValue} />
       <TextInput
         label="Hosts"

@@ -6,6 +6,7 @@ import { deleteSecret, secretsQuery } from '~/api/secrets'
 import type { Secret } from '~/api/types'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
 import { RoleButton } from '~/session/RoleButton'
+import { useTeam } from '~/session/team'
 import { Empty } from '~/ui/Empty'
 import { Loaded } from '~/ui/Loaded'
 import { NameSearch } from '~/ui/NameSearch'
@@ -24,7 +25,8 @@ export function SecretsPage() {
   const secrets = useQuery(secretsQuery)
   const [editing, setEditing] = useState<Secret | 'new'>()
   const [deleting, setDeleting] = useState<Secret>()
-  const names = secrets.data?.map(({ name }) => name) ?? []
+  const known = secrets.data ?? []
+  const team = useTeam()
   const newButton = (
     <RoleButton needs="operator" leftSection={<IconPlus size={15} />} onClick={() => setEditing('new')}>
       New secret
@@ -36,8 +38,8 @@ export function SecretsPage() {
       lead="Agents get these values, and Ampora never shows them. A person who controls a receiving agent can read them."
       actions={newButton}
     >
-      {names.length > 0 && <KeyNote />}
-      {(wanted || names.length > MANY) && <NameSearch label="Find a secret" text={wanted} />}
+      {known.length > 0 && !team && <KeyNote />}
+      {(wanted || known.length > MANY) && <NameSearch label="Find a secret" text={wanted} />}
       <Loaded query={secrets}>
         {(all) => {
           const found = all.filter(({ name }) => name.includes(wanted))
@@ -53,7 +55,7 @@ export function SecretsPage() {
       {editing && (
         <SecretDialog
           secret={editing === 'new' ? undefined : editing}
-          taken={names}
+          taken={known}
           onClose={() => setEditing(undefined)}
         />
       )}
@@ -62,7 +64,7 @@ export function SecretsPage() {
           title={`Delete ${deleting.name}`}
           verb="Delete secret"
           isDangerous
-          run={() => deleteSecret(deleting.name)}
+          run={() => deleteSecret(deleting)}
           onClose={() => setDeleting(undefined)}
         >
           None of its values is offered again. This cannot be undone.

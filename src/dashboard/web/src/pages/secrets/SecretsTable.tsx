@@ -1,8 +1,10 @@
 import type { Secret } from '~/api/types'
 import { UsedBy } from '~/fleet/UsedBy'
 import { RoleButton } from '~/session/RoleButton'
+import { useShowsTeams } from '~/session/team'
 import { Table } from '~/ui/Table'
 import table from '~/ui/Table.module.css'
+import { TeamCell } from '~/ui/TeamCell'
 import { Time } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 
@@ -12,15 +14,18 @@ interface Props {
   onDelete: (secret: Secret) => void
 }
 
-export const SecretsTable = ({ secrets, ...actions }: Props) => (
-    <Table columns={['Name', 'Version', 'Hosts', 'Used by', 'Changed']} numbers={['Version']} hasActions>
+export function SecretsTable({ secrets, ...actions }: Props) {
+const showsTeams = useShowsTeams(secrets)
+return (
+    <Table columns={['Name', showsTeams && 'Team', 'Version', 'Hosts', 'Used by', 'Changed']} numbers={['Version']} hasActions>
         {secrets.map((secret) => (
-          <Row key={secret.name} secret={secret} {...actions} />
+          <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} {...actions} />
         ))}
       </Table>
 )
+}
 
-function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret }) {
+function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret; showsTeam: boolean }) {
   const { name, version, hosts, lost, used_by, changed_at, changed_by } = secret
   // A group that is rolling out the current value still has an earlier one.
   const users = used_by.map(({ group, versions }) => ({ group, version: versions[0] ?? version }))
@@ -34,7 +39,8 @@ function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Se
           </p>
         )}
       </td>
-      <td className={table.number}>{version}</td>
+{showsTeam && <TeamCell team={secret.team} />}
+<td className={table.number}>{version}</td>
       <td>{hosts.length ? <code>{hosts.join(', ')}</code> : <span className="quiet">Any host</span>}</td>
       <td>
         <UsedBy users={users} newest={version} />

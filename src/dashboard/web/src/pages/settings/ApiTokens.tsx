@@ -4,20 +4,21 @@ import { revokeToken, tokensQuery } from '~/api/access'
 import type { Token } from '~/api/types'
 import { plural } from '~/domain/format'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
-import { ROLES, useIsAtLeast, type Role } from '~/session/permission'
+import { ROLES, type Role } from '~/session/permission'
 import { RoleButton } from '~/session/RoleButton'
+import { useShowsTeams } from '~/session/team'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
+import { TeamCell } from '~/ui/TeamCell'
 import { Time } from '~/ui/Time'
 import { Expiry } from './Expiry'
 import { NewTokenDialog } from './NewTokenDialog'
-import classes from './SettingsPage.module.css'
+import { RowButton } from './RowButton'
 
-/** Lists API tokens. Only administrators see them. */
+/** Lists API tokens. */
 export function ApiTokens() {
-  const isAdmin = useIsAtLeast('admin')
-  const tokens = useQuery({ ...tokensQuery, enabled: isAdmin })
+  const tokens = useQuery(tokensQuery)
   const [creating, setCreating] = useState(false)
   const [revoking, setRevoking] = useState<Token>()
   return (
@@ -29,11 +30,7 @@ export function ApiTokens() {
         </RoleButton>
       }
     >
-      {isAdmin ? (
-        <Loaded query={tokens}>{(items) => <List tokens={items} onRevoke={setRevoking} />}</Loaded>
-      ) : (
-        <p className={classes.none}>Only administrators see and change them.</p>
-      )}
+              <Loaded query={tokens}>{(items) => <List tokens={items} onRevoke={setRevoking} />}</Loaded>
       {creating && <NewTokenDialog onClose={() => setCreating(false)} />}
       {revoking && (
         <ConfirmDialog
@@ -52,28 +49,17 @@ export function ApiTokens() {
   )
 }
 
-const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) => void }) => (
-  <table className={table.table}>
-    <thead>
-      <tr>
-        <th>Name</th>
-        <th>Role</th>
-        <th>Owner</th>
-        <th>Created</th>
-        <th>Expires</th>
-        <th>Browser sessions</th>
-        <th>
-          <span className="unseen">Actions</span>
-        </th>
-      </tr>
-    </thead>
-    <tbody>
+function List({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) => void }) {
+const showsTeams = useShowsTeams(tokens)
+return (
+  <Table columns={['Name', 'Role', showsTeams && 'Team', 'Owner', 'Created', 'Expires', 'Sessions']} hasActions>
       {tokens.map((token) => (
         <tr key={token.id}>
           <td>
             <b>{token.name}</b>
           </td>
           <td>{ROLES[token.role as Role]?.label ?? token.role}</td>
+{showsTeams && <TeamCell team={token.team} />}
           <td className={token.owner ? undefined : 'quiet'}>{token.owner ?? 'None'}</td>
           <td className="quiet">
             <Time at={token.created_at} />
@@ -83,19 +69,11 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
             <Expiry at={token.expires_at} />
           </td>
           <td className="quiet">{token.browser_sessions || 'None'}</td>
-          <td className={classes.actions}>
-            <RoleButton
-              needs="admin"
-              variant="subtle"
-              color="danger"
-              aria-label={`Revoke ${token.name}`}
-              onClick={() => onRevoke(token)}
-            >
-              Revoke…
-            </RoleButton>
+          <td>
+            <RowButton verb="Revoke" name={token.name} isDangerous onClick={() => onRevoke(token)} />
           </td>
         </tr>
       ))}
-    </tbody>
-  </table>
+    </Table>
 )
+}

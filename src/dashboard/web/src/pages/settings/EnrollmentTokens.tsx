@@ -4,20 +4,22 @@ import { enrollmentTokensQuery, revokeEnrollmentToken } from '~/api/access'
 import type { EnrollmentToken } from '~/api/types'
 import { agents, count } from '~/domain/format'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
-import { useIsAtLeast } from '~/session/permission'
 import { RoleButton } from '~/session/RoleButton'
+import { useShowsTeams } from '~/session/team'
 import { useShellActions } from '~/shell/shell-actions'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
+import { Table } from '~/ui/Table'
 import table from '~/ui/Table.module.css'
+import { TeamCell } from '~/ui/TeamCell'
 import { Time } from '~/ui/Time'
 import { Expiry } from './Expiry'
+import { RowButton } from './RowButton'
 import classes from './SettingsPage.module.css'
 
 /** Lists the tokens with which agents enroll. */
 export function EnrollmentTokens() {
-  const mayRead = useIsAtLeast('admin')
-  const tokens = useQuery({ ...enrollmentTokensQuery, enabled: mayRead })
+  const tokens = useQuery(enrollmentTokensQuery)
   const { addAgents } = useShellActions()
   const [revoking, setRevoking] = useState<EnrollmentToken>()
   return (
@@ -29,8 +31,6 @@ export function EnrollmentTokens() {
         </RoleButton>
       }
     >
-      {!mayRead && <p className={classes.none}>Only administrators see them.</p>}
-      {mayRead && (
         <Loaded query={tokens}>
           {(items) =>
             items.length ? (
@@ -40,7 +40,6 @@ export function EnrollmentTokens() {
             )
           }
         </Loaded>
-      )}
       {revoking && (
         <ConfirmDialog
           title={`Revoke ${revoking.name}`}
@@ -57,27 +56,17 @@ export function EnrollmentTokens() {
   )
 }
 
-const List = ({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (token: EnrollmentToken) => void }) => (
-  <table className={table.table}>
-    <thead>
-      <tr>
-        <th>Name</th>
-        <th>State</th>
-        <th className={table.number}>Agents</th>
-        <th>Created</th>
-        <th>Expires</th>
-        <th>
-          <span className="unseen">Actions</span>
-        </th>
-      </tr>
-    </thead>
-    <tbody>
+function List({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (token: EnrollmentToken) => void }) {
+const showsTeams = useShowsTeams(tokens)
+return (
+  <Table columns={['Name', showsTeams && 'Team', 'State', 'Agents', 'Created', 'Expires']} numbers={['Agents']} hasActions>
       {tokens.map((token) => (
         <tr key={token.id}>
           <td>
             <b>{token.name}</b>
           </td>
-          <td>{token.state}</td>
+          {showsTeams && <TeamCell team={token.team} />}
+<td>{token.state}</td>
           <td className={table.number}>
             {count(token.used)}
             {token.uses && ` of ${count(token.uses)}`}
@@ -88,19 +77,11 @@ const List = ({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (toke
           <td className="quiet">
             <Expiry at={token.expires_at} />
           </td>
-          <td className={classes.actions}>
-            <RoleButton
-              needs="admin"
-              variant="subtle"
-              color="danger"
-              aria-label={`Revoke ${token.name}`}
-              onClick={() => onRevoke(token)}
-            >
-              Revoke…
-            </RoleButton>
+          <td>
+            <RowButton verb="Revoke" name={token.name} isDangerous onClick={() => onRevoke(token)} />
           </td>
         </tr>
       ))}
-    </tbody>
-  </table>
+    </Table>
 )
+}

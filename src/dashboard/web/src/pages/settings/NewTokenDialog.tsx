@@ -1,10 +1,11 @@
-import { Button, SegmentedControl, TextInput } from '@mantine/core'
+import { Button, Input, SegmentedControl, TextInput } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { createToken } from '~/api/access'
 import { useRefresh } from '~/api/refresh'
 import { sessionQuery } from '~/api/session'
 import type { Role } from '~/session/permission'
+import { TeamField } from '~/session/TeamField'
 import { CodeBlock } from '~/ui/Copy'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
@@ -23,11 +24,12 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const person = useQuery(sessionQuery).data?.person
   const [owner, setOwner] = useState(person ?? '')
   const [role, setRole] = useState<Role>('viewer')
+  const [team, setTeam] = useState('')
   const [lifetime, setLifetime] = useState(LIFETIMES[0]!.value)
   const refresh = useRefresh()
   const create = useMutation({
     mutationFn: () =>
-      createToken({ name: name.trim(), owner: owner.trim() || null, role, ttl_seconds: Number(lifetime) || undefined }),
+      createToken({ name: name.trim(), owner: owner.trim() || null, role, team: team || undefined, ttl_seconds: Number(lifetime) || undefined }),
     onSuccess: () => refresh(['tokens']),
   })
   const submit = (event: FormEvent) => {
@@ -59,12 +61,13 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
         />
         <TextInput
           label="Owner"
-          description="The token counts as this person. Leave it empty for a program."
+          description="The token counts as this person. Leave it empty for a program, which cannot approve changes."
           value={owner}
           onChange={(event) => setOwner(event.currentTarget.value)}
         />
         <RoleField value={role} onChange={setRole} />
-        <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
+<TeamField value={team} none="the whole cluster" onChange={setTeam} />
+        <Input.Wrapper label="Lifetime" labelElement="div"><SegmentedControl fullWidth aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} /></Input.Wrapper>
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

@@ -6,6 +6,8 @@ import { putNotification } from '~/api/notifications'
 import { useRefresh } from '~/api/refresh'
 import type { Notification } from '~/api/types'
 import { kindsOf, patternsOf } from '~/domain/kinds'
+import { TeamField } from '~/session/TeamField'
+import { CodeBlock } from '~/ui/Copy'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
@@ -26,41 +28,59 @@ interface Props {
   onClose: () => void
 }
 
+/** Returns a signing secret that the node has just generated. Slack verifies no signatures. */
+const secretOf = ({ format, signing_secret }: Notification) => (format === 'json' ? signing_secret : undefined)
+
 export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: Props) {
   const [name, setName] = useState(stored?.name ?? '')
   const [url, setUrl] = useState('')
-  const [secret, setSecret] = useState('')
-  const [dropsSecret, setDropsSecret] = useState(false)
+  const [renewsSecret, setRenewsSecret] = useState(false)
   const [format, setFormat] = useState(stored?.format ?? 'slack')
   const [kinds, setKinds] = useState(stored?.kinds ?? ['*'])
   const [group, setGroup] = useState(stored?.group ?? '')
-  const groupNames = useQuery(groupsQuery()).data?.map((item) => item.name)
+  const [team, setTeam] = useState(stored?.team ?? '')
+  const groups = useQuery(groupsQuery()).data?.filter((item) => !team || item.team === team)
   const refresh = useRefresh()
   const save = useMutation({
     mutationFn: () =>
       putNotification(name, {
         url: url.trim() || undefined,
-        signing_secret: dropsSecret ? null : secret.trim() || undefined,
+        signing_secret: renewsSecret && format === 'json' ? null : undefined,
         format,
         kinds,
         group: group || null,
+team: team || undefined,
       }),
-    onSuccess: async () => {
+    onSuccess: async (saved) => {
       await refresh(['notifications'])
-      onClose()
+      if (!secretOf(saved)) onClose()
     },
+    gcTime: 0,
   })
   const submit = (event: FormEvent) => {
     event.preventDefault()
     save.mutate()
+  }
+  const secret = save.data && secretOf(save.data)
+  if (secret) {
+    return (
+      <Dialog onClose={onClose} title={`Signing secret of ${name}`} size={500}>
+        <div className={dialog.dialog}>
+          <p>The receiver verifies messages with it. Copy it now: it is not shown again.</p>
+          <CodeBlock text={secret} what="signing secret" />
+          <div className={dialog.buttons}>
+            <Button onClick={onClose}>Close</Button>
+          </div>
+        </div>
+      </Dialog>
+    )
   }
   const isTaken = !stored && !save.isPending && !save.isSuccess && takenNames.includes(name)
   const isComplete = isName(name) && !isTaken && kinds.length > 0 && (stored || url.trim())
   return (
     <Dialog onClose={onClose} title={stored ? `Notification ${name}` : 'New notification'} size={500}>
       <form className={dialog.dialog} onSubmit={submit}>
-        {!stored && <NameInput value={name} example="ops-chat" onChange={setName} />}
-        {isTaken && <p role="alert">A notification with this name exists.</p>}
+        {!stored && <NameInput value={name} example="ops-chat" isTaken={isTaken} onChange={setName} />}
         <SegmentedControl
           aria-label="Format"
           data={FORMATS}
@@ -74,25 +94,9 @@ export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: 
           value={url}
           onChange={(event) => setUrl(event.currentTarget.value)}
         />
-        <PasswordInput
-          label="Signing secret"
-          description={
-            stored?.signed
-              ? 'Leave it empty to keep the stored one.'
-              : 'Optional. The output of “openssl rand -base64 32”, which the receiver needs too.'
-          }
-          autoComplete="off"
-          disabled={dropsSecret}
-          value={secret}
-          onChange={(event) => setSecret(event.currentTarget.value)}
-        />
-        {stored?.signed && (
-          <Checkbox
-            label="Stop signing messages"
-            checked={dropsSecret}
-            onChange={(event) => setDropsSecret(event.currentTarget.checked)}
-          />
-        )}
+{stored && format === 'json' && (
+<Checkbox label="Replace the signing secret" description="The receiver refuses messages until it has the new one." checked={renewsSecret} onChange={(event) => setRenewsSecret(event.currentTarget.checked)} />
+)}
         <Checkbox.Group
           label="Kinds"
           value={kindsOf(kinds, knownKinds)}
@@ -104,8 +108,9 @@ export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: 
             ))}
           </div>
         </Checkbox.Group>
+{!stored && <TeamField value={team} none="the whole cluster" onChange={setTeam} />}
         <NativeSelect
-          {...selectOf(group, 'All groups, and nodes', groupNames)}
+          {...selectOf(group, team ? 'All groups of the team' : 'All groups, and nodes', groups?.map((item) => item.name))}
           size={undefined}
           label="Group"
           onChange={(event) => setGroup(event.currentTarget.value)}

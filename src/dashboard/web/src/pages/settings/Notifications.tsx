@@ -5,22 +5,21 @@ import { deleteNotification, notificationsQuery, testNotification } from '~/api/
 import type { Notification } from '~/api/types'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
 import { plural } from '~/domain/format'
-import { useIsAtLeast } from '~/session/permission'
 import { RoleButton } from '~/session/RoleButton'
 import { Failure } from '~/ui/Failure'
 import { Loaded } from '~/ui/Loaded'
 import { Note } from '~/ui/Note'
 import { Section } from '~/ui/Section'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
 import { Time } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 import { FORMATS, NotificationDialog } from './NotificationDialog'
+import { RowButton } from './RowButton'
 import classes from './SettingsPage.module.css'
 
-/** Lists notifications. Only administrators see them. */
+/** Lists notifications. */
 export function Notifications() {
-  const isAdmin = useIsAtLeast('admin')
-  const list = useQuery({ ...notificationsQuery, enabled: isAdmin })
+  const list = useQuery(notificationsQuery)
   const [editing, setEditing] = useState<Notification | 'new'>()
   const [deleting, setDeleting] = useState<Notification>()
   const test = useMutation({ mutationFn: testNotification })
@@ -43,11 +42,7 @@ export function Notifications() {
         </RoleButton>
       }
     >
-      {isAdmin ? (
-        <Loaded query={list}>{({ items }) => <List rows={items.map(row)} />}</Loaded>
-      ) : (
-        <p className={classes.none}>Only administrators see and change them.</p>
-      )}
+              <Loaded query={list}>{({ items }) => <List rows={items.map(row)} />}</Loaded>
       {test.error && <Failure title={`The test message did not reach ${test.variables}`} error={test.error} />}
       {test.isSuccess && <Note tone="ok" title={`The receiver of ${test.variables} accepted the test message`} />}
       {editing && list.data && (
@@ -76,21 +71,9 @@ export function Notifications() {
 
 function List({ rows }: { rows: ReactNode[] }) {
   if (!rows.length)
-    return <p className={classes.none}>Nobody gets a message about rollouts, lost data or lost nodes.</p>
+    return <p className={classes.none}>Nobody gets a message about rollouts, change requests, lost data or lost nodes.</p>
   return (
-    <table className={table.table}>
-      <thead>
-        <tr>
-          <th>Name</th>
-          <th>Messages</th>
-          <th>Delivery</th>
-          <th>
-            <span className="unseen">Actions</span>
-          </th>
-        </tr>
-      </thead>
-      <tbody>{rows}</tbody>
-    </table>
+    <Table columns={['Name', 'Messages', 'Delivery']} hasActions>{rows}</Table>
   )
 }
 
@@ -108,11 +91,11 @@ const Row = ({ item, isTesting, onTest, onEdit, onDelete }: RowProps) => (
       <b>{item.name}</b>
       <div className="quiet">
         {FORMATS.find(({ value }) => value === item.format)?.label ?? item.format}
-        {item.signed && ', signed'}
       </div>
     </td>
     <td>
       {item.kinds.includes('*') ? 'All kinds' : item.kinds.join(', ')}
+      {item.team && <div className="quiet">only for team {item.team}</div>}
       {item.group && <div className="quiet">only about {item.group}</div>}
     </td>
     <td>
@@ -120,16 +103,12 @@ const Row = ({ item, isTesting, onTest, onEdit, onDelete }: RowProps) => (
       {item.waiting > 0 && <div className="quiet">{plural(item.waiting, 'message')} waiting</div>}
       {item.dropped > 0 && <div className="quiet">{plural(item.dropped, 'message')} given up</div>}
     </td>
-    <td className={classes.buttons}>
+    <td>
       <Button variant="subtle" aria-label={`Test ${item.name}`} loading={isTesting} onClick={onTest}>
         Test
       </Button>
-      <Button variant="subtle" aria-label={`Edit ${item.name}`} onClick={onEdit}>
-        Edit…
-      </Button>
-      <Button variant="subtle" color="danger" aria-label={`Delete ${item.name}`} onClick={onDelete}>
-        Delete…
-      </Button>
+      <RowButton verb="Edit" name={item.name} onClick={onEdit} />
+<RowButton verb="Delete" name={item.name} isDangerous onClick={onDelete} />
     </td>
   </tr>
 )
@@ -142,7 +121,7 @@ function Delivery({ item: { lost, failure, delivered_at } }: { item: Notificatio
         <Toned tone="warn">
           First failed <Time at={failure.since} />
         </Toned>
-        <div className={classes.error}>{failure.error}</div>
+        <div className={classes.text}>{failure.error}</div>
       </>
     )
   }

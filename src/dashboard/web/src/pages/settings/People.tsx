@@ -3,23 +3,23 @@ import { useState } from 'react'
 import { peopleQuery, removePerson } from '~/api/access'
 import type { Person } from '~/api/types'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
-import { ROLES, useIsAtLeast } from '~/session/permission'
-import { RoleButton } from '~/session/RoleButton'
+import { ROLES } from '~/session/permission'
+import { useShowsTeams } from '~/session/team'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
+import { TeamCell } from '~/ui/TeamCell'
 import { Time } from '~/ui/Time'
+import { RowButton } from './RowButton'
 import classes from './SettingsPage.module.css'
 
-/** Lists the people who have signed in at the identity provider. Only administrators see them. */
+/** Lists the people who have signed in at the identity provider. */
 export function People() {
-  const isAdmin = useIsAtLeast('admin')
-  const people = useQuery({ ...peopleQuery, enabled: isAdmin })
+  const people = useQuery(peopleQuery)
   const [removing, setRemoving] = useState<Person>()
-  if (!isAdmin) return null
   return (
     <Section title="People">
-      <Loaded query={people}>
+      <Loaded query={people} rows={1}>
         {({ items }) =>
           items.length ? (
             <List people={items} onRemove={setRemoving} />
@@ -49,20 +49,10 @@ export function People() {
   )
 }
 
-const List = ({ people, onRemove }: { people: Person[]; onRemove: (person: Person) => void }) => (
-  <table className={table.table}>
-    <thead>
-      <tr>
-        <th>Name</th>
-        <th>Role</th>
-        <th>Last sign-in</th>
-        <th>Sessions</th>
-        <th>
-          <span className="unseen">Actions</span>
-        </th>
-      </tr>
-    </thead>
-    <tbody>
+function List({ people, onRemove }: { people: Person[]; onRemove: (person: Person) => void }) {
+const showsTeams = useShowsTeams(people)
+return (
+  <Table columns={['Name', 'Role', showsTeams && 'Team', 'Last sign-in', 'Sessions']} hasActions>
       {people
         .toSorted((one, other) => one.name.localeCompare(other.name))
         .map((person) => (
@@ -71,23 +61,16 @@ const List = ({ people, onRemove }: { people: Person[]; onRemove: (person: Perso
               <b>{person.name}</b>
             </td>
             <td title={person.claims.join(', ')}>{person.role ? ROLES[person.role].label : 'No access'}</td>
+{showsTeams && <TeamCell team={person.team} />}
             <td className="quiet">
               <Time at={person.signed_in_at} />
             </td>
             <td className="quiet">{person.sessions || 'None'}</td>
-            <td className={classes.actions}>
-              <RoleButton
-                needs="admin"
-                variant="subtle"
-                color="danger"
-                aria-label={`Remove ${person.name}`}
-                onClick={() => onRemove(person)}
-              >
-                Remove…
-              </RoleButton>
+            <td>
+              <RowButton verb="Remove" name={person.name} isDangerous onClick={() => onRemove(person)} />
             </td>
           </tr>
         ))}
-    </tbody>
-  </table>
+    </Table>
 )
+}

@@ -6,6 +6,7 @@ import { useRefresh } from '~/api/refresh'
 import { providerQuery } from '~/api/session'
 import type { RoleBinding } from '~/api/types'
 import { parsePairs, printPairs } from '~/domain/pairs'
+import { TeamField } from '~/session/TeamField'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
@@ -28,6 +29,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
   const [audience, setAudience] = useState(binding?.audience ?? location.origin)
   const [text, setText] = useState(printPairs(binding?.claims ?? {}))
   const [role, setRole] = useState(binding?.role ?? 'viewer')
+  const [team, setTeam] = useState(binding?.team ?? '')
   const isForJobs = kind === 'jobs' || !hasProvider
   const claims = parsePairs(text)
   const repeatsClaim = Object.keys(claims).length < text.split('\n').filter((line) => line.trim()).length
@@ -35,7 +37,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
   const refresh = useRefresh()
   const save = useMutation({
     mutationFn: () =>
-      putRoleBinding(name, { claims, role, ...(isForJobs && { issuer: issuer.trim(), audience: audience.trim() }) }),
+      putRoleBinding(name, { claims, role, team: team || undefined, ...(isForJobs && { issuer: issuer.trim(), audience: audience.trim() }) }),
     onSuccess: () => {
       onClose()
       void refresh()
@@ -48,8 +50,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
   return (
     <Dialog onClose={onClose} title={binding ? `Role binding ${name}` : 'New role binding'} size={500}>
       <form className={dialog.dialog} onSubmit={submit}>
-        {!binding && <NameInput value={name} example="pay-ops" onChange={setName} />}
-        {isTaken && <p role="alert">A binding of this name exists.</p>}
+        {!binding && <NameInput value={name} example="pay-ops" isTaken={isTaken} onChange={setName} />}
         <SegmentedControl
           aria-label="For"
           data={[
@@ -90,6 +91,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
           onChange={(event) => setText(event.currentTarget.value)}
         />
         <RoleField value={role} onChange={setRole} />
+<TeamField value={team} none="the whole cluster" onChange={setTeam} />
         {save.error && <Failure title="Nothing was changed" error={save.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

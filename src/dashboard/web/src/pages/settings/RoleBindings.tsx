@@ -3,42 +3,41 @@ import { useState } from 'react'
 import { deleteRoleBinding, roleBindingsQuery } from '~/api/access'
 import type { RoleBinding } from '~/api/types'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
-import { ROLES, useIsAtLeast } from '~/session/permission'
+import { ROLES } from '~/session/permission'
 import { RoleButton } from '~/session/RoleButton'
+import { useShowsTeams, useTeam } from '~/session/team'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
-import table from '~/ui/Table.module.css'
+import { Table } from '~/ui/Table'
+import { TeamCell } from '~/ui/TeamCell'
 import { RoleBindingDialog } from './RoleBindingDialog'
+import { RowButton } from './RowButton'
 import classes from './SettingsPage.module.css'
 
-/** Lists the rules that give roles to people and CI jobs. Only administrators see them. */
+/** Lists the rules that give roles to people and CI jobs. */
 export function RoleBindings() {
-  const isAdmin = useIsAtLeast('admin')
-  const bindings = useQuery({ ...roleBindingsQuery, enabled: isAdmin })
+  const why = useTeam() && 'Only an administrator without a team changes role bindings.'
+  const bindings = useQuery(roleBindingsQuery)
   const [editing, setEditing] = useState<{ binding?: RoleBinding }>()
   const [deleting, setDeleting] = useState<RoleBinding>()
   return (
     <Section
       title="Role bindings"
       aside={
-        <RoleButton needs="admin" onClick={() => setEditing({})}>
+        <RoleButton needs="admin" why={why} onClick={() => setEditing({})}>
           New binding
         </RoleButton>
       }
     >
-      {isAdmin ? (
-        <Loaded query={bindings}>
+              <Loaded query={bindings}>
           {(items) =>
             items.length ? (
-              <List bindings={items} onEdit={(binding) => setEditing({ binding })} onDelete={setDeleting} />
+              <List bindings={items} why={why} onEdit={(binding) => setEditing({ binding })} onDelete={setDeleting} />
             ) : (
               <p className={classes.none}>None yet. Without one, no identity provider and no CI job gives access.</p>
             )
           }
         </Loaded>
-      ) : (
-        <p className={classes.none}>Only administrators see and change them.</p>
-      )}
       {editing && (
         <RoleBindingDialog
           binding={editing.binding}
@@ -64,30 +63,23 @@ export function RoleBindings() {
 
 interface ListProps {
   bindings: RoleBinding[]
+  /** The reason why the user cannot change them. */
+  why?: string
   onEdit: (binding: RoleBinding) => void
   onDelete: (binding: RoleBinding) => void
 }
 
-const List = ({ bindings, onEdit, onDelete }: ListProps) => (
-  <table className={table.table}>
-    <thead>
-      <tr>
-        <th>Name</th>
-        <th>Role</th>
-        <th>For</th>
-        <th>Claims</th>
-        <th colSpan={2}>
-          <span className="unseen">Actions</span>
-        </th>
-      </tr>
-    </thead>
-    <tbody>
+function List({ bindings, why, onEdit, onDelete }: ListProps) {
+const showsTeams = useShowsTeams(bindings)
+return (
+  <Table columns={['Name', 'Role', showsTeams && 'Team', 'For', 'Claims']} hasActions>
       {bindings.map((binding) => (
         <tr key={binding.name}>
           <td>
             <b>{binding.name}</b>
           </td>
           <td>{ROLES[binding.role].label}</td>
+{showsTeams && <TeamCell team={binding.team} />}
           <td className="quiet" title={binding.issuer}>
             {binding.audience ? 'JWTs of' : 'People at'} {new URL(binding.issuer).host}
           </td>
@@ -98,29 +90,12 @@ const List = ({ bindings, onEdit, onDelete }: ListProps) => (
               </code>
             ))}
           </td>
-          <td className={classes.actions}>
-            <RoleButton
-              needs="admin"
-              variant="subtle"
-              aria-label={`Edit ${binding.name}`}
-              onClick={() => onEdit(binding)}
-            >
-              Edit…
-            </RoleButton>
-          </td>
-          <td className={classes.actions}>
-            <RoleButton
-              needs="admin"
-              variant="subtle"
-              color="danger"
-              aria-label={`Delete ${binding.name}`}
-              onClick={() => onDelete(binding)}
-            >
-              Delete…
-            </RoleButton>
+          <td>
+            <RowButton verb="Edit" why={why} name={binding.name}  onClick={() => onEdit(binding)} />
+<RowButton verb="Delete" why={why} name={binding.name} isDangerous onClick={() => onDelete(binding)} />
           </td>
         </tr>
       ))}
-    </tbody>
-  </table>
+    </Table>
 )
+}
