@@ -42,18 +42,24 @@ async function signedIn(account: string, path: string) {
   return page
 }
 
-it('a person returns to the shared address, and the audit names the person', async () => {
+it('a person returns to the shared address, the audit names the person, and a replay is refused', async () => {
   const page = await newTab(balancer)
   await open(page, '/settings?from=a%20link')
   expect(await inspect(page)).toEqual([])
-  const answer = page.waitForRequest((request) => request.method() === 'POST' && request.url().endsWith('/session'))
+  // Keeps the provider's answer and the secret of the attempt, for a replay.
+  await page.addInitScript(() => {
+    if (location.pathname === '/sign-in/callback')
+      Object.assign(localStorage, { answer: location.href, attempt: sessionStorage.getItem('sign-in-attempt') })
+  })
   await signIn(page, 'ada')
   await sees(page, 'Signed in as ada@example.com, operator')
   expect(page.url()).toMatch(/\/settings\?from=a(%20|\+)link$/)
   await until('the record', async () => (await node.get('/audit?actor=ada@example.com')).items.length)
 
-  const replay = await page.request.post('/api/v1/session', { data: (await answer).postDataJSON() })
-  expect(replay.status()).toBe(401)
+  await page.context().clearCookies()
+  await page.evaluate(() => sessionStorage.setItem('sign-in-attempt', localStorage.attempt))
+  await open(page, await page.evaluate(() => localStorage.answer))
+  await sees(page, 'Not signed in')
   await logged('the provider refused the code')
 })
 
