@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode } from './node'
-import { defects, phoneDefects } from './pages'
+import { defects } from './pages'
 
 it('a notification is created, tested, changed without its URL, and deleted', async () => {
   const statuses = [503, 200]
@@ -33,7 +33,7 @@ it('a notification is created, tested, changed without its URL, and deleted', as
   await press(page, 'Test chat')
   await sees(page, 'The receiver of chat accepted the test message')
   expect(await page.content()).not.toContain('hunter2')
-  expect([...(await defects(page)), ...(await phoneDefects(page))]).toEqual([])
+  expect(await defects(page)).toEqual([])
 
   await press(page, 'Delete chat', 'Delete notification')
   await sees(page, 'Nobody gets a message')

@@ -35,8 +35,8 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     priority,
     telemetry,
     addresses: wordsOf(addresses),
-team: team || undefined,
-teams: team || teams === undefined ? undefined : wordsOf(teams),
+    team: team || undefined,
+    teams: team || teams === undefined ? undefined : wordsOf(teams),
     variables: variables === originalVariables ? undefined : parsePairs(variables),
   }
   return (
@@ -80,7 +80,13 @@ teams: team || teams === undefined ? undefined : wordsOf(teams),
               classNames={{ input: classes.code }}
             />
           </div>
-<GroupTeamFields isNew={!original} team={team} teams={teams ?? original?.teams?.join(', ') ?? ''} onTeam={setTeam} onTeams={setTeams} />
+          <GroupTeamFields
+            isNew={!original}
+            team={team}
+            teams={teams ?? original?.teams?.join(', ') ?? ''}
+            onTeam={setTeam}
+            onTeams={setTeams}
+          />
           <Textarea
             label="Variables"
             description="One key=value per line. Configurations use them as ${ampora:key}."

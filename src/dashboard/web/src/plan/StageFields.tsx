@@ -26,11 +26,15 @@ export const StageFields = (props: Props) => (
     title="Stages"
     aside={`Up to ${STAGES_MAX}. A percentage includes the earlier stages, and the last one is 100 %.`}
   >
-    <Table columns={['Name', 'Percentage or selector', 'Soak time', 'Then', 'Agents it would add now']} hasActions className={classes.stages}>
-        {props.draft.stages.map((_, index) => (
-          <StageRow key={index} index={index} {...props} />
-        ))}
-      </Table>
+    <Table
+      columns={['Name', 'Percentage or selector', 'Soak time', 'Then', 'Agents it would add now']}
+      hasActions
+      className={classes.stages}
+    >
+      {props.draft.stages.map((_, index) => (
+        <StageRow key={index} index={index} {...props} />
+      ))}
+    </Table>
   </Section>
 )
 

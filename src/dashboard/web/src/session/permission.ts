@@ -17,7 +17,7 @@ export const ROLES: Record<Role, { label: string; rank: number; description: str
   admin: {
     label: 'Administrator',
     rank: 2,
-    description: 'Also manages tokens. Without a team, also manages access, teams, the cluster and the secrets key.',
+    description: 'Changes everything. In a team, that excludes role bindings, the cluster and the secrets key.',
   },
 }
 

@@ -16,7 +16,11 @@ export const NameInput = ({ value, example = 'node-agent', isTaken, onChange }: 
     label="Name"
     description={`Such as ${example}. It cannot be changed later.`}
     value={value}
-    error={isTaken ? 'This name is in use' : value !== '' && !isName(value) && 'Up to 63 lowercase letters, digits, dots, hyphens and underscores'}
+    error={
+      isTaken
+        ? 'This name is in use'
+        : value !== '' && !isName(value) && 'Up to 63 lowercase letters, digits, dots, hyphens and underscores'
+    }
     onChange={(event) => onChange(event.currentTarget.value)}
   />
 )

@@ -45,7 +45,7 @@ export function AdoptDialog({ agent, onClose }: { agent: Agent; onClose: () => v
       >
         <p>This creates a configuration. No agent changes until you roll it out.</p>
         <NameInput value={name} onChange={setName} />
-<TeamField value={team} none="all teams can read it" onChange={setTeam} />
+        <TeamField value={team} none="all teams can read it" onChange={setTeam} />
         <Loaded query={draft}>{(adoption) => <Draft {...adoption} />}</Loaded>
         {save.error && (
           <Failure

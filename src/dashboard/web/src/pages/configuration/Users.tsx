@@ -13,26 +13,26 @@ export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
   }
   return (
     <Table columns={['Group', 'Assigned version', 'Kind', 'Goes to']} className={classes.users}>
-        {uses.map(({ group, version, part }, index) => (
-          <tr key={index}>
-            <td>
-              <Link className="link" to="/groups/$name" params={{ name: group.name }}>
-                {group.name}
-              </Link>
-            </td>
-            <td>
-              <Toned tone={version === newest ? 'ok' : 'off'}>
-                {version}, {version === newest ? 'the newest' : 'older'}
-              </Toned>
-            </td>
-            <td>
-              <PartKind part={part} />
-            </td>
-            <td>
-              <Recipients part={part} />
-            </td>
-          </tr>
-        ))}
-      </Table>
+      {uses.map(({ group, version, part }, index) => (
+        <tr key={index}>
+          <td>
+            <Link className="link" to="/groups/$name" params={{ name: group.name }}>
+              {group.name}
+            </Link>
+          </td>
+          <td>
+            <Toned tone={version === newest ? 'ok' : 'off'}>
+              {version}, {version === newest ? 'the newest' : 'older'}
+            </Toned>
+          </td>
+          <td>
+            <PartKind part={part} />
+          </td>
+          <td>
+            <Recipients part={part} />
+          </td>
+        </tr>
+      ))}
+    </Table>
   )
 }

@@ -35,7 +35,9 @@ export function Paths({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal
     graph.rows.some((row) => row.name === name && (row.region ?? region) === region)
   const groups = flow.groups.filter(isOnPath).map(({ name, region, signals }) => ({
     key: `${region} ${name}`,
-    name: !canOpenGroup(name) ? name : (
+    name: !canOpenGroup(name) ? (
+      name
+    ) : (
       <ClusterLink region={region} to="/groups/$name" params={{ name }}>
         {name}
       </ClusterLink>

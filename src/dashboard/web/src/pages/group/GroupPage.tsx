@@ -55,7 +55,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
       <span className={classes.lead}>
         {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
         <span>priority {group.priority}</span>
-{teamText(group) && <span>{teamText(group)}</span>}
+        {teamText(group) && <span>{teamText(group)}</span>}
         <span>
           changed <Time at={group.changed_at} /> by {group.changed_by}
         </span>

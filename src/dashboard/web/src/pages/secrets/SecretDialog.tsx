@@ -34,7 +34,8 @@ export function SecretDialog({ secret, onClose, ...props }: Props) {
   const groups = useQuery({ ...groupsQuery(), enabled: Boolean(secret) }).data ?? []
   const users = groups.filter((group) => secret?.used_by.some((user) => user.group === group.name))
   const change = () => {
-    if (!secret && taken.some((other) => other.name === name && (other.team ?? '') === team)) return `${name} already exists.`
+    if (!secret && taken.some((other) => other.name === name && (other.team ?? '') === team))
+      return `${name} already exists.`
     if (!secret && !(isName(name) && value)) return `Enter ${isName(name) ? '' : 'a name and '}a value.`
     if (!value && hosts === originalHosts && !revokesOld) return 'Enter a value or change the hosts to see the effect.'
     if (value && new Blob([value]).size < VALUE_BYTES_MIN) return `A value has at least ${VALUE_BYTES_MIN} bytes.`
@@ -42,7 +43,7 @@ export function SecretDialog({ secret, onClose, ...props }: Props) {
       value: value || undefined,
       hosts: hosts === originalHosts ? undefined : hosts.split(/[\s,]+/).filter(Boolean),
       revoke_old: revokesOld,
-team: team || undefined,
+      team: team || undefined,
     })
   }
   return (
@@ -55,7 +56,7 @@ team: team || undefined,
       onClose={onClose}
     >
       {!secret && <NameInput example="vendor-key" value={name} onChange={setName} />}
-{!secret && <TeamField value={team} none="for groups without a team" onChange={setTeam} />}
+      {!secret && <TeamField value={team} none="for groups without a team" onChange={setTeam} />}
       <ValueField name={isName(name) ? name : 'NAME'} isNew={!secret} value={value} onChange={setValue} />
       <TextInput
         label="Hosts"

@@ -15,14 +15,18 @@ interface Props {
 }
 
 export function SecretsTable({ secrets, ...actions }: Props) {
-const showsTeams = useShowsTeams(secrets)
-return (
-    <Table columns={['Name', showsTeams && 'Team', 'Version', 'Hosts', 'Used by', 'Changed']} numbers={['Version']} hasActions>
-        {secrets.map((secret) => (
-          <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} {...actions} />
-        ))}
-      </Table>
-)
+  const showsTeams = useShowsTeams(secrets)
+  return (
+    <Table
+      columns={['Name', showsTeams && 'Team', 'Version', 'Hosts', 'Used by', 'Changed']}
+      numbers={['Version']}
+      hasActions
+    >
+      {secrets.map((secret) => (
+        <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} {...actions} />
+      ))}
+    </Table>
+  )
 }
 
 function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret; showsTeam: boolean }) {
@@ -39,8 +43,8 @@ function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & {
           </p>
         )}
       </td>
-{showsTeam && <TeamCell team={secret.team} />}
-<td className={table.number}>{version}</td>
+      {showsTeam && <TeamCell team={secret.team} />}
+      <td className={table.number}>{version}</td>
       <td>{hosts.length ? <code>{hosts.join(', ')}</code> : <span className="quiet">Any host</span>}</td>
       <td>
         <UsedBy users={users} newest={version} />
@@ -49,12 +53,7 @@ function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & {
         <Time at={changed_at} /> by {changed_by}
       </td>
       <td>
-        <RoleButton
-          needs="operator"
-          variant="subtle"
-          aria-label={`Change ${name}`}
-          onClick={() => onEdit(secret)}
-        >
+        <RoleButton needs="operator" variant="subtle" aria-label={`Change ${name}`} onClick={() => onEdit(secret)}>
           Change…
         </RoleButton>
         <RoleButton

@@ -30,7 +30,7 @@ export function ApiTokens() {
         </RoleButton>
       }
     >
-              <Loaded query={tokens}>{(items) => <List tokens={items} onRevoke={setRevoking} />}</Loaded>
+      <Loaded query={tokens}>{(items) => <List tokens={items} onRevoke={setRevoking} />}</Loaded>
       {creating && <NewTokenDialog onClose={() => setCreating(false)} />}
       {revoking && (
         <ConfirmDialog
@@ -50,16 +50,16 @@ export function ApiTokens() {
 }
 
 function List({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) => void }) {
-const showsTeams = useShowsTeams(tokens)
-return (
-  <Table columns={['Name', 'Role', showsTeams && 'Team', 'Owner', 'Created', 'Expires', 'Sessions']} hasActions>
+  const showsTeams = useShowsTeams(tokens)
+  return (
+    <Table columns={['Name', 'Role', showsTeams && 'Team', 'Owner', 'Created', 'Expires', 'Sessions']} hasActions>
       {tokens.map((token) => (
         <tr key={token.id}>
           <td>
             <b>{token.name}</b>
           </td>
           <td>{ROLES[token.role as Role]?.label ?? token.role}</td>
-{showsTeams && <TeamCell team={token.team} />}
+          {showsTeams && <TeamCell team={token.team} />}
           <td className={token.owner ? undefined : 'quiet'}>{token.owner ?? 'None'}</td>
           <td className="quiet">
             <Time at={token.created_at} />
@@ -75,5 +75,5 @@ return (
         </tr>
       ))}
     </Table>
-)
+  )
 }

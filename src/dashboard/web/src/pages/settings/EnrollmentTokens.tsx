@@ -31,15 +31,15 @@ export function EnrollmentTokens() {
         </RoleButton>
       }
     >
-        <Loaded query={tokens}>
-          {(items) =>
-            items.length ? (
-              <List tokens={items} onRevoke={setRevoking} />
-            ) : (
-              <p className={classes.none}>None yet. “Add agents” creates one if agents need it.</p>
-            )
-          }
-        </Loaded>
+      <Loaded query={tokens}>
+        {(items) =>
+          items.length ? (
+            <List tokens={items} onRevoke={setRevoking} />
+          ) : (
+            <p className={classes.none}>None yet. “Add agents” creates one if agents need it.</p>
+          )
+        }
+      </Loaded>
       {revoking && (
         <ConfirmDialog
           title={`Revoke ${revoking.name}`}
@@ -57,16 +57,20 @@ export function EnrollmentTokens() {
 }
 
 function List({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (token: EnrollmentToken) => void }) {
-const showsTeams = useShowsTeams(tokens)
-return (
-  <Table columns={['Name', showsTeams && 'Team', 'State', 'Agents', 'Created', 'Expires']} numbers={['Agents']} hasActions>
+  const showsTeams = useShowsTeams(tokens)
+  return (
+    <Table
+      columns={['Name', showsTeams && 'Team', 'State', 'Agents', 'Created', 'Expires']}
+      numbers={['Agents']}
+      hasActions
+    >
       {tokens.map((token) => (
         <tr key={token.id}>
           <td>
             <b>{token.name}</b>
           </td>
           {showsTeams && <TeamCell team={token.team} />}
-<td>{token.state}</td>
+          <td>{token.state}</td>
           <td className={table.number}>
             {count(token.used)}
             {token.uses && ` of ${count(token.uses)}`}
@@ -83,5 +87,5 @@ return (
         </tr>
       ))}
     </Table>
-)
+  )
 }

@@ -29,7 +29,13 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const refresh = useRefresh()
   const create = useMutation({
     mutationFn: () =>
-      createToken({ name: name.trim(), owner: owner.trim() || null, role, team: team || undefined, ttl_seconds: Number(lifetime) || undefined }),
+      createToken({
+        name: name.trim(),
+        owner: owner.trim() || null,
+        role,
+        team: team || undefined,
+        ttl_seconds: Number(lifetime) || undefined,
+      }),
     onSuccess: () => refresh(['tokens']),
   })
   const submit = (event: FormEvent) => {
@@ -66,8 +72,10 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
           onChange={(event) => setOwner(event.currentTarget.value)}
         />
         <RoleField value={role} onChange={setRole} />
-<TeamField value={team} none="the whole cluster" onChange={setTeam} />
-        <Input.Wrapper label="Lifetime" labelElement="div"><SegmentedControl fullWidth aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} /></Input.Wrapper>
+        <TeamField value={team} none="the whole cluster" onChange={setTeam} />
+        <Input.Wrapper label="Lifetime" labelElement="div">
+          <SegmentedControl fullWidth aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
+        </Input.Wrapper>
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

@@ -49,7 +49,7 @@ export function NotificationDialog({ stored, takenNames, knownKinds, onClose }: 
         format,
         kinds,
         group: group || null,
-team: team || undefined,
+        team: team || undefined,
       }),
     onSuccess: async (saved) => {
       await refresh(['notifications'])
@@ -94,9 +94,14 @@ team: team || undefined,
           value={url}
           onChange={(event) => setUrl(event.currentTarget.value)}
         />
-{stored && format === 'json' && (
-<Checkbox label="Replace the signing secret" description="The receiver refuses messages until it has the new one." checked={renewsSecret} onChange={(event) => setRenewsSecret(event.currentTarget.checked)} />
-)}
+        {stored && format === 'json' && (
+          <Checkbox
+            label="Replace the signing secret"
+            description="The receiver refuses messages until it has the new one."
+            checked={renewsSecret}
+            onChange={(event) => setRenewsSecret(event.currentTarget.checked)}
+          />
+        )}
         <Checkbox.Group
           label="Kinds"
           value={kindsOf(kinds, knownKinds)}
@@ -108,9 +113,13 @@ team: team || undefined,
             ))}
           </div>
         </Checkbox.Group>
-{!stored && <TeamField value={team} none="the whole cluster" onChange={setTeam} />}
+        {!stored && <TeamField value={team} none="the whole cluster" onChange={setTeam} />}
         <NativeSelect
-          {...selectOf(group, team ? 'All groups of the team' : 'All groups, and nodes', groups?.map((item) => item.name))}
+          {...selectOf(
+            group,
+            team ? 'All groups of the team' : 'All groups, and nodes',
+            groups?.map((item) => item.name),
+          )}
           size={undefined}
           label="Group"
           onChange={(event) => setGroup(event.currentTarget.value)}

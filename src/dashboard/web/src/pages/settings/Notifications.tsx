@@ -42,9 +42,11 @@ export function Notifications() {
         </RoleButton>
       }
     >
-              <Loaded query={list}>{({ items }) => <List rows={items.map(row)} />}</Loaded>
-      {test.error && <Failure title={`The test message did not reach ${test.variables}`} error={test.error} />}
-      {test.isSuccess && <Note tone="ok" title={`The receiver of ${test.variables} accepted the test message`} />}
+      <Loaded query={list}>{({ items }) => <List rows={items.map(row)} />}</Loaded>
+      <div className={classes.result} role="status">
+        {test.error && <Failure title={`The test message did not reach ${test.variables}`} error={test.error} />}
+        {test.isSuccess && <Note tone="ok" title={`The receiver of ${test.variables} accepted the test message`} />}
+      </div>
       {editing && list.data && (
         <NotificationDialog
           stored={editing === 'new' ? undefined : editing}
@@ -71,9 +73,13 @@ export function Notifications() {
 
 function List({ rows }: { rows: ReactNode[] }) {
   if (!rows.length)
-    return <p className={classes.none}>Nobody gets a message about rollouts, change requests, lost data or lost nodes.</p>
+    return (
+      <p className={classes.none}>Nobody gets a message about rollouts, change requests, lost data or lost nodes.</p>
+    )
   return (
-    <Table columns={['Name', 'Messages', 'Delivery']} hasActions>{rows}</Table>
+    <Table columns={['Name', 'Messages', 'Delivery']} hasActions>
+      {rows}
+    </Table>
   )
 }
 
@@ -89,9 +95,7 @@ const Row = ({ item, isTesting, onTest, onEdit, onDelete }: RowProps) => (
   <tr>
     <td>
       <b>{item.name}</b>
-      <div className="quiet">
-        {FORMATS.find(({ value }) => value === item.format)?.label ?? item.format}
-      </div>
+      <div className="quiet">{FORMATS.find(({ value }) => value === item.format)?.label ?? item.format}</div>
     </td>
     <td>
       {item.kinds.includes('*') ? 'All kinds' : item.kinds.join(', ')}
@@ -108,7 +112,7 @@ const Row = ({ item, isTesting, onTest, onEdit, onDelete }: RowProps) => (
         Test
       </Button>
       <RowButton verb="Edit" name={item.name} onClick={onEdit} />
-<RowButton verb="Delete" name={item.name} isDangerous onClick={onDelete} />
+      <RowButton verb="Delete" name={item.name} isDangerous onClick={onDelete} />
     </td>
   </tr>
 )

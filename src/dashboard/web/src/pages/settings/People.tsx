@@ -50,9 +50,9 @@ export function People() {
 }
 
 function List({ people, onRemove }: { people: Person[]; onRemove: (person: Person) => void }) {
-const showsTeams = useShowsTeams(people)
-return (
-  <Table columns={['Name', 'Role', showsTeams && 'Team', 'Last sign-in', 'Sessions']} hasActions>
+  const showsTeams = useShowsTeams(people)
+  return (
+    <Table columns={['Name', 'Role', showsTeams && 'Team', 'Last sign-in', 'Sessions']} hasActions>
       {people
         .toSorted((one, other) => one.name.localeCompare(other.name))
         .map((person) => (
@@ -61,7 +61,7 @@ return (
               <b>{person.name}</b>
             </td>
             <td title={person.claims.join(', ')}>{person.role ? ROLES[person.role].label : 'No access'}</td>
-{showsTeams && <TeamCell team={person.team} />}
+            {showsTeams && <TeamCell team={person.team} />}
             <td className="quiet">
               <Time at={person.signed_in_at} />
             </td>
@@ -72,5 +72,5 @@ return (
           </tr>
         ))}
     </Table>
-)
+  )
 }

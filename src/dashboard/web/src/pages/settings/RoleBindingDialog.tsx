@@ -37,7 +37,12 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
   const refresh = useRefresh()
   const save = useMutation({
     mutationFn: () =>
-      putRoleBinding(name, { claims, role, team: team || undefined, ...(isForJobs && { issuer: issuer.trim(), audience: audience.trim() }) }),
+      putRoleBinding(name, {
+        claims,
+        role,
+        team: team || undefined,
+        ...(isForJobs && { issuer: issuer.trim(), audience: audience.trim() }),
+      }),
     onSuccess: () => {
       onClose()
       void refresh()
@@ -91,7 +96,7 @@ export function RoleBindingDialog({ binding, takenNames, onClose }: Props) {
           onChange={(event) => setText(event.currentTarget.value)}
         />
         <RoleField value={role} onChange={setRole} />
-<TeamField value={team} none="the whole cluster" onChange={setTeam} />
+        <TeamField value={team} none="the whole cluster" onChange={setTeam} />
         {save.error && <Failure title="Nothing was changed" error={save.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

@@ -29,15 +29,15 @@ export function RoleBindings() {
         </RoleButton>
       }
     >
-              <Loaded query={bindings}>
-          {(items) =>
-            items.length ? (
-              <List bindings={items} why={why} onEdit={(binding) => setEditing({ binding })} onDelete={setDeleting} />
-            ) : (
-              <p className={classes.none}>None yet. Without one, no identity provider and no CI job gives access.</p>
-            )
-          }
-        </Loaded>
+      <Loaded query={bindings}>
+        {(items) =>
+          items.length ? (
+            <List bindings={items} why={why} onEdit={(binding) => setEditing({ binding })} onDelete={setDeleting} />
+          ) : (
+            <p className={classes.none}>None yet. Without one, no identity provider and no CI job gives access.</p>
+          )
+        }
+      </Loaded>
       {editing && (
         <RoleBindingDialog
           binding={editing.binding}
@@ -70,16 +70,16 @@ interface ListProps {
 }
 
 function List({ bindings, why, onEdit, onDelete }: ListProps) {
-const showsTeams = useShowsTeams(bindings)
-return (
-  <Table columns={['Name', 'Role', showsTeams && 'Team', 'For', 'Claims']} hasActions>
+  const showsTeams = useShowsTeams(bindings)
+  return (
+    <Table columns={['Name', 'Role', showsTeams && 'Team', 'For', 'Claims']} hasActions>
       {bindings.map((binding) => (
         <tr key={binding.name}>
           <td>
             <b>{binding.name}</b>
           </td>
           <td>{ROLES[binding.role].label}</td>
-{showsTeams && <TeamCell team={binding.team} />}
+          {showsTeams && <TeamCell team={binding.team} />}
           <td className="quiet" title={binding.issuer}>
             {binding.audience ? 'JWTs of' : 'People at'} {new URL(binding.issuer).host}
           </td>
@@ -91,11 +91,11 @@ return (
             ))}
           </td>
           <td>
-            <RowButton verb="Edit" why={why} name={binding.name}  onClick={() => onEdit(binding)} />
-<RowButton verb="Delete" why={why} name={binding.name} isDangerous onClick={() => onDelete(binding)} />
+            <RowButton verb="Edit" why={why} name={binding.name} onClick={() => onEdit(binding)} />
+            <RowButton verb="Delete" why={why} name={binding.name} isDangerous onClick={() => onDelete(binding)} />
           </td>
         </tr>
       ))}
     </Table>
-)
+  )
 }

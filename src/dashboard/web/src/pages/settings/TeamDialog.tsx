@@ -42,7 +42,9 @@ export function TeamDialog({ team, takenNames, onClose }: Props) {
           value={description}
           onChange={(event) => setDescription(event.currentTarget.value)}
         />
-        {!team && <p>People join the team through a role binding or an API token, and agents by an enrollment token.</p>}
+        {!team && (
+          <p>People join the team through a role binding or an API token, and agents by an enrollment token.</p>
+        )}
         {save.error && <Failure title="Nothing was changed" error={save.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

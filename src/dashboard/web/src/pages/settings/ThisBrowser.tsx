@@ -17,7 +17,8 @@ export function ThisBrowser() {
       <div className={classes.browser}>
         <p>
           Signed in as <b>{data.name}</b>, {roleText(data)}
-          {data.expires_at && `, until ${exactTime(data.expires_at)}`}.<span className="quiet"> {ROLES[data.role].description}</span>
+          {data.expires_at && `, until ${exactTime(data.expires_at)}`}.
+          <span className="quiet"> {ROLES[data.role].description}</span>
         </p>
         {data.via === 'cookie' && (
           <Button loading={signOut.isPending} onClick={signOut.start}>
