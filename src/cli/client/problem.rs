@@ -57,7 +57,7 @@ impl Refusal {
                 let advice = if from.starts_with(CONTEXT_SOURCE) { "; `ampora login` signs in again" } else { "" };
                 return Some(format!("the token from {from} is not known to this node, or has expired{advice}"));
             }
-            Some(Code::Forbidden) => "use a token of a higher role",
+            Some(Code::Forbidden) => "use a token of a higher role, or one without a team",
             Some(Code::AgentConnected) => "stop the agent first: only a disconnected agent can be forgotten",
             Some(Code::AgentNotFound) => "`ampora agents list` shows all agents",
             Some(Code::ConfigurationNotFound) => "`ampora configs list` shows all configurations",

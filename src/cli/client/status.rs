@@ -3,6 +3,7 @@
 use ampora_rest::client::Reply;
 use ampora_rest::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
 use ampora_rest::probes::{HealthReport, HealthStatus, READY, Subsystems};
+use ampora_rest::problem::Code;
 use ampora_rest::summary::{Concern, ConcernCode, SHOW_SUMMARY};
 use serde::{Deserialize, Serialize};
 
@@ -55,14 +56,18 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
     let health = client.probe(READY.call()).await?;
     // A response that is not a health report may come from a proxy, so it does not count against the node.
     let is_ready = health.as_ref().is_none_or(|health| health.status.is_success());
-    let (cluster, cluster_error) = match client.call(SHOW_CLUSTER.call()).await {
-        Ok(cluster) => (Some(cluster), None),
+    let (cluster, cluster_error, may_read) = match client.call(SHOW_CLUSTER.call()).await {
+        Ok(cluster) => (Some(cluster), None, true),
+        // Every role may read the cluster, so the caller has a team.
+        Err(ClientError::Refused(refusal)) if refusal.problem.is(Code::Forbidden) => {
+            (None, Some("the caller has a team".to_owned()), true)
+        }
         Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_))) if health.is_some() => {
-            (None, Some(error.to_string()))
+            (None, Some(error.to_string()), false)
         }
         Err(error) => return Err(error),
     };
-    let concerns = if cluster.is_some() { fetch_concerns(context).await } else { Vec::new() };
+    let concerns = if may_read { fetch_concerns(context).await } else { Vec::new() };
     let texts = |codes: &[ConcernCode]| {
         concerns.iter().filter(|concern| codes.contains(&concern.code)).map(|concern| concern.text.clone()).collect()
     };
@@ -93,14 +98,14 @@ fn status_text(status: &Status, _: &RenderOptions) -> String {
     let mut lines =
         vec![("node", cell(&status.url)), ("status", status.ready.as_ref().map_or_else(no_report, health_text))];
     lines.extend(status.cluster_error.as_ref().map(|error| ("cluster", format!("not known: {error}"))));
-    let Some(cluster) = &status.cluster else {
-        return card(&lines);
-    };
-    let mut attention = attention_lines(cluster);
+    let mut attention = status.cluster.as_ref().map(attention_lines).unwrap_or_default();
     attention.extend(status.data_loss.iter().chain(&status.stopped_changes).map(cell));
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
+    let Some(cluster) = &status.cluster else {
+        return card(&lines);
+    };
     let live_count = cluster.nodes.iter().filter(|node| node.live).count();
     let own_node = cluster.nodes.iter().find(|node| node.id == cluster.node_id);
     lines.extend([
