@@ -87,6 +87,7 @@ pub struct Notification {
     pub team: Option<Arc<str>>,
     /// The signing secret, only in the response to the request for which the node has generated it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub signing_secret: Option<String>,
     /// Whether the URL or the signing secret was lost with the secrets key, and has to be set again.
     pub lost: bool,
