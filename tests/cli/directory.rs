@@ -267,7 +267,10 @@ fn an_export_gives_another_cluster_the_same_pinned_versions_and_content_types() 
 #[test]
 fn the_ci_examples_work_with_the_jwts_of_their_jobs() {
     let (node, issuer) = (AMPORA.start(&[]), TestProvider::start());
+    let mut agent = connect_agent(&node, 1, CAPABLE);
     apply(&node, directory(&[]), "").ok();
+    agent.wait_for_offers(1);
+    agent.apply();
     // The claims are those of GitHub and of GitLab together.
     let review = json!({"aud": "fleet", "repository_id": "4711", "project_id": "4711", "sub": "job-1"});
     let deploy = json!({

@@ -93,7 +93,8 @@ async fn the_objects_of_another_team_answer_like_missing_ones() {
             let response = call(&it.app, OURS, &route, &foreign).await;
             // Groups, configurations and notifications share their names with all teams.
             if response.status == 409 && response.json()["code"] == "name_taken" {
-                assert!(method == Method::PUT || foreign.ends_with("/versions"), "{method} {foreign}");
+                let creates = method == Method::PUT || foreign.ends_with("/versions") || foreign.contains("/preview");
+                assert!(creates, "{method} {foreign}");
                 continue;
             }
             let expected = call(&it.app, OURS, &route, &absent).await;

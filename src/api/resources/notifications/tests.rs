@@ -12,11 +12,11 @@ const URL: &str = "https://chat.example/hooks/S3CRETx9";
 const SIGNING_SECRET: &str = "whsec_S3CRETx9S3CRETx9S3CRETx9S3CRETx9";
 
 async fn put(app: &TestApp, body: Value) -> TestResponse {
-    app.write(Method::PUT, "/notifications/chat").role("admin").json(&body).send().await
+    app.as_admin(Method::PUT, "/notifications/chat").json(&body).send().await
 }
 
 async fn as_admin(app: &TestApp, method: Method, path: &str) -> TestResponse {
-    app.write(method, path).role("admin").send().await
+    app.as_admin(method, path).send().await
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn credentials_that_were_lost_with_the_key_must_be_set_again() {
     let tested = as_admin(&app, Method::POST, "/notifications/chat/test").await.ok(200);
     assert!(tested["delivered"] == false && tested["error"].to_string().contains("set both again"), "{tested}");
 
-    let rotate = app.write(Method::POST, "/secrets-key/rotate").role("admin");
+    let rotate = app.as_admin(Method::POST, "/secrets-key/rotate");
     rotate.json(&json!({"discard_values": true})).send().await.ok(200);
     put(&app, json!({"url": URL})).await.problem(422, "validation_failed");
     assert_eq!(put(&app, json!({"url": URL, "signing_secret": SIGNING_SECRET})).await.ok(200)["lost"], false);
