@@ -11,11 +11,9 @@ use crate::mutants::{self, Mutant};
 use crate::records::{AgentRecord, Group, Quarantined, Quarantines, ReleaseRef};
 
 impl Fleet {
-    /// Returns the quarantined releases of a group, oldest first. The group may have been deleted, and a later group with
-    /// its name inherits them only in the same team.
+    /// Returns the quarantined releases of a group, oldest first. The group may have been deleted.
     pub fn quarantines(&self, group: &str) -> &[Quarantined] {
-        let is_own = |row: &&Arc<Quarantines>| self.groups.get(group).is_none_or(|it| it.team.as_ref() == row.team());
-        self.quarantines.get(group).filter(is_own).map_or(&[], |row| &row.releases)
+        self.quarantines.get(group).map_or(&[], |row| &row.releases)
     }
 
     /// Returns the quarantine of a release in a group. It may be that of the same files with the other telemetry.
