@@ -60,8 +60,16 @@ impl Planned {
     }
 }
 
-/// Returns a description as JSON. If it is too large, the diffs that tell an approver least are left out.
+/// Returns a description as JSON. If it is too large, the rollouts of groups without an objection are left out, and then
+/// the diffs that tell an approver least. The edits always stay.
 fn encode(mut description: Description) -> String {
+    if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
+        let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
+        let (count, objects) = (groups.len(), |name: &Arc<str>| approval.iter().any(|it| it.group == *name));
+        groups.retain(|group| objects(&group.name));
+        starts.retain(|started| objects(&started.group));
+        notes.extend((groups.len() < count).then(|| format!("only {} of {count} rollouts are listed", groups.len())));
+    }
     let (Effect { diffs, approval, .. }, mut seen) = (&description.effect, BTreeSet::new());
     let importance = |(index, diff): (usize, &GroupDiff)| {
         let is_needed = approval.iter().any(|it| it.group == diff.group) && seen.insert(diff.text.clone());
@@ -90,7 +98,11 @@ pub(crate) fn switches(
 ) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
     for name in comparison.groups.iter().filter(|_| !objections.is_empty()) {
-        let [from, to] = [comparison.before, comparison.after].map(|fleet| fleet.group(name)?.assigned.as_ref());
+        // A new group is compared with the one from which most of its agents come.
+        let arrivals = impact.moved.iter().filter(|((_, to), _)| to.as_ref() == Some(name));
+        let source = arrivals.max_by_key(|(_, agents)| **agents).and_then(|((from, _), _)| from.as_ref());
+        let old = comparison.before.group(name).or_else(|| comparison.before.group(source?));
+        let [from, to] = [old, comparison.after.group(name)].map(|group| group?.assigned.as_ref());
         if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
             let all = |it: Option<&ReleaseRef>| it.iter().flat_map(|it| it.parts()).map(|_| true).collect::<PartSet>();
             let (group, parts) = (Some(Arc::clone(name)), [all(from), all(to)]);

@@ -125,7 +125,10 @@ async fn labels_neither_move_a_member_nor_alter_its_files() {
 async fn an_enrollment_token_does_not_relabel_a_member() {
     let site = Site::new("destinations").await;
     let enroll = async |labels: Value| {
-        let token = site.call("mara", "POST /enrollment-tokens", json!({"name": "t", "labels": labels})).await.ok(201);
+        let token = site
+            .call("mara", "POST /enrollment-tokens", json!({"name": "t", "labels": labels, "ttl_seconds": 60}))
+            .await
+            .ok(201);
         site.app.batch(SessionOp::Enroll { uid: site.agents[0], token: id(&token).into(), per_token_max: None })
     };
     assert_eq!(enroll(json!({"env": "dev"})).await, OpOutcome::NotEnrolled(EnrollmentRefusal::NeedsApproval));
