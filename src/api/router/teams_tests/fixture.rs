@@ -162,9 +162,9 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     let dispatch = post("/dispatches", json!({"action": {"restart": {}}, "target": {"agent": uid}})).await;
     let token = post("/tokens", json!({"name": name, "role": "viewer"})).await;
     let enrollment_token = post("/enrollment-tokens", json!({"name": name})).await;
-    let guarded = format!("/groups/{name}-guarded");
-    put(&guarded, json!({"selector": "env=none", "priority": -1, "approval": "always"})).await;
-    let request = put(&format!("{guarded}?comment={name}"), json!({"configuration": first})).await;
+    put(&path, json!({"approval": "always"})).await;
+    let request = put(&format!("{path}?comment={name}"), json!({"configuration": first})).await;
+    put(&path, json!({"approval": "none", "emergency": name})).await;
     let [dispatch, rollout, token, enrollment_token, change_request] =
         [&dispatch["id"], &rollout, &token["id"], &enrollment_token["id"], &request["id"]]
             .map(|id| id.as_str().map_or_else(|| id.to_string(), str::to_owned));
