@@ -1,10 +1,12 @@
 import type { Secret } from '~/api/types'
 import { UsedBy } from '~/fleet/UsedBy'
 import { RoleButton } from '~/session/RoleButton'
+import { useShowsTeams } from '~/session/team'
+import { Table } from '~/ui/Table'
 import table from '~/ui/Table.module.css'
+import { TeamCell } from '~/ui/TeamCell'
 import { Time } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
-import classes from './SecretsPage.module.css'
 
 interface Props {
   secrets: Secret[]
@@ -12,31 +14,22 @@ interface Props {
   onDelete: (secret: Secret) => void
 }
 
-export const SecretsTable = ({ secrets, ...actions }: Props) => (
-  <div className={classes.secrets}>
-    <table className={table.table}>
-      <thead>
-        <tr>
-          <th>Name</th>
-          <th className={table.number}>Version</th>
-          <th>Hosts</th>
-          <th>Used by</th>
-          <th>Changed</th>
-          <th>
-            <span className="unseen">Actions</span>
-          </th>
-        </tr>
-      </thead>
-      <tbody>
-        {secrets.map((secret) => (
-          <Row key={secret.name} secret={secret} {...actions} />
-        ))}
-      </tbody>
-    </table>
-  </div>
-)
+export function SecretsTable({ secrets, ...actions }: Props) {
+  const showsTeams = useShowsTeams(secrets)
+  return (
+    <Table
+      columns={['Name', showsTeams && 'Team', 'Version', 'Hosts', 'Used by', 'Changed']}
+      numbers={['Version']}
+      hasActions
+    >
+      {secrets.map((secret) => (
+        <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} {...actions} />
+      ))}
+    </Table>
+  )
+}
 
-function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret }) {
+function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret; showsTeam: boolean }) {
   const { name, version, hosts, lost, used_by, changed_at, changed_by } = secret
   // A group that is rolling out the current value still has an earlier one.
   const users = used_by.map(({ group, versions }) => ({ group, version: versions[0] ?? version }))
@@ -50,6 +43,7 @@ function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Se
           </p>
         )}
       </td>
+      {showsTeam && <TeamCell team={secret.team} />}
       <td className={table.number}>{version}</td>
       <td>{hosts.length ? <code>{hosts.join(', ')}</code> : <span className="quiet">Any host</span>}</td>
       <td>
@@ -58,20 +52,13 @@ function Row({ secret, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Se
       <td className="quiet">
         <Time at={changed_at} /> by {changed_by}
       </td>
-      <td className={classes.actions}>
-        <RoleButton
-          needs="operator"
-          variant="subtle"
-          bd={0}
-          aria-label={`Change ${name}`}
-          onClick={() => onEdit(secret)}
-        >
+      <td>
+        <RoleButton needs="operator" variant="subtle" aria-label={`Change ${name}`} onClick={() => onEdit(secret)}>
           Change…
         </RoleButton>
         <RoleButton
           needs="operator"
           variant="subtle"
-          bd={0}
           color="danger"
           aria-label={`Delete ${name}`}
           why={used_by.length ? 'Groups use it.' : undefined}

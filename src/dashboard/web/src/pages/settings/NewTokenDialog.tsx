@@ -1,11 +1,13 @@
-import { Button, Modal, SegmentedControl, TextInput } from '@mantine/core'
+import { Button, Input, SegmentedControl, TextInput } from '@mantine/core'
 import { useMutation, useQuery } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { createToken } from '~/api/access'
 import { useRefresh } from '~/api/refresh'
 import { sessionQuery } from '~/api/session'
 import type { Role } from '~/session/permission'
+import { TeamField } from '~/session/TeamField'
 import { CodeBlock } from '~/ui/Copy'
+import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { RoleField } from './RoleField'
@@ -22,11 +24,18 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const person = useQuery(sessionQuery).data?.person
   const [owner, setOwner] = useState(person ?? '')
   const [role, setRole] = useState<Role>('viewer')
+  const [team, setTeam] = useState('')
   const [lifetime, setLifetime] = useState(LIFETIMES[0]!.value)
   const refresh = useRefresh()
   const create = useMutation({
     mutationFn: () =>
-      createToken({ name: name.trim(), owner: owner.trim() || null, role, ttl_seconds: Number(lifetime) || undefined }),
+      createToken({
+        name: name.trim(),
+        owner: owner.trim() || null,
+        role,
+        team: team || undefined,
+        ttl_seconds: Number(lifetime) || undefined,
+      }),
     onSuccess: () => refresh(['tokens']),
   })
   const submit = (event: FormEvent) => {
@@ -35,7 +44,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   }
   if (create.data) {
     return (
-      <Modal opened onClose={onClose} title={`API token ${name}`} size={500}>
+      <Dialog onClose={onClose} title={`API token ${name}`} size={500}>
         <div className={dialog.dialog}>
           <p>Copy it now: it is not shown again.</p>
           <CodeBlock text={create.data.token ?? ''} what="token" />
@@ -43,11 +52,11 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
             <Button onClick={onClose}>Close</Button>
           </div>
         </div>
-      </Modal>
+      </Dialog>
     )
   }
   return (
-    <Modal opened onClose={onClose} title="New API token" size={460}>
+    <Dialog onClose={onClose} title="New API token" size={460}>
       <form className={dialog.dialog} onSubmit={submit}>
         <TextInput
           data-autofocus
@@ -58,12 +67,15 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
         />
         <TextInput
           label="Owner"
-          description="The token counts as this person. Leave it empty for a program."
+          description="The token counts as this person. Leave it empty for a program, which cannot approve changes."
           value={owner}
           onChange={(event) => setOwner(event.currentTarget.value)}
         />
         <RoleField value={role} onChange={setRole} />
-        <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
+        <TeamField value={team} none="the whole cluster" onChange={setTeam} />
+        <Input.Wrapper label="Lifetime" labelElement="div">
+          <SegmentedControl fullWidth aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
+        </Input.Wrapper>
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
@@ -72,6 +84,6 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
           </Button>
         </div>
       </form>
-    </Modal>
+    </Dialog>
   )
 }
