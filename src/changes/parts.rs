@@ -103,7 +103,9 @@ pub fn parts_body(group: &Group) -> Vec<rest::Part> {
 }
 
 /// Adds an edit to `request` for each group whose release has an older version of the configuration `name`, as its
-/// configuration or as a part. Returns the number of the newest version, and a note for each group that is skipped.
+/// configuration or as a part.
+///
+/// Returns the number of the newest version, and a note for each group that is skipped.
 ///
 /// A group whose release is quarantined is skipped, unless this configuration alone can be at fault. Its new release
 /// would otherwise offer the rest of the quarantined one again.

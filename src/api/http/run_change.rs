@@ -150,10 +150,13 @@ pub(crate) async fn run_change<P: Plannable>(
         if planned.change.edits.is_empty() {
             return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, report: Some(report) })));
         }
-        match propose(api, write, &view, planned).await? {
-            // A change without a basis may have been planned before a group demanded approval.
-            Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_))) => {}
-            outcome => return answer(api, write, outcome, effect, Some(report)),
+        let outcome = propose(api, write, &view, planned).await?;
+        // A change without a basis may have been planned before a group demanded approval.
+        if !matches!(
+            outcome,
+            Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_)))
+        ) {
+            return answer(api, write, outcome, effect, Some(report));
         }
     }
     Err(Rejection::ChangeOutdated.into())

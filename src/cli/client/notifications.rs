@@ -71,7 +71,7 @@ pub struct PutArgs {
     /// Form of the messages [default: unchanged, or json]
     #[arg(long, value_parser = ["json", "slack"])]
     format: Option<String>,
-    /// Wanted kinds, such as rollout.*, data_loss or node.down [default: unchanged, or all]
+    /// Wanted kinds, such as `rollout.*`, `data_loss` or `node.down` [default: unchanged, or all]
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
     kinds: Vec<String>,
     /// Send only the messages about this group [default: unchanged]

@@ -72,7 +72,8 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         Err(error) => return Err(error),
     };
     let concerns = if may_read { fetch_concerns(context).await } else { Vec::new() };
-    let concerns = concerns.into_iter().filter(|concern| cluster.is_none() || !SHOWN_BY_CLUSTER.contains(&concern.code));
+    let concerns =
+        concerns.into_iter().filter(|concern| cluster.is_none() || !SHOWN_BY_CLUSTER.contains(&concern.code));
     let (data_loss, concerns): (Vec<_>, _) = concerns.partition(|concern| concern.code == ConcernCode::DataLoss);
     let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(|concern| concern.text).collect());
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();

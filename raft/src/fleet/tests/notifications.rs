@@ -88,7 +88,7 @@ fn a_lost_node_is_announced_and_an_orderly_shutdown_is_not() {
     log.apply(tick());
     log.outcome(DrainNode { node: stopping, epoch }.into()).check().unwrap();
     log.outcome(LeaveNode { node: stopping, epoch }.into()).check().unwrap();
-    log.fleet_time = log.fleet_time + 10;
+    log.fleet_time += 10;
     log.apply(tick());
     log.register(NODE);
     log.register(stopping);
@@ -121,11 +121,11 @@ fn a_notice_stays_until_every_receiver_has_it_or_a_day_has_passed() {
     log.note_loss("g", Some(GroupLoss::default()));
     log.apply(log.next_attempt("all", None));
     log.apply(log.next_attempt("down", Some("refused")));
-    log.fleet_time = log.fleet_time + (NOTICE_KEPT_MS - 1);
+    log.fleet_time += NOTICE_KEPT_MS - 1;
     log.note_loss("g", None);
     assert_eq!((log.sweep(), log.backlog("down").len(), log.backlog("all").len()), (2, 2, 1));
 
-    log.fleet_time = log.fleet_time + 1;
+    log.fleet_time += 1;
     assert_eq!((log.sweep(), &log.fleet.outbox().dropped), (1, &[("down".into(), 1)].into()));
     log.apply(log.next_attempt("down", None));
     assert!(log.fleet.notification("down").unwrap().failure.is_none());

@@ -147,7 +147,7 @@ mod tests {
             for _ in 0..seconds {
                 let groups = self.differences.update(&self.fleet, &self.board, self.now);
                 self.apply(NoteLosses { groups });
-                self.now = self.now + 1000;
+                self.now += 1000;
             }
             self.fleet.notices(before).map(|notice| notice.kind.as_str()).collect()
         }

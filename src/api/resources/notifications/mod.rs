@@ -114,13 +114,10 @@ async fn put(
     mut write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Notification>), Problem> {
     let name = validate_name(&name, "/path/name")?;
-    let body = write.json().map_err(|problem| match problem.code() {
+    let body = write.json().map_err(|problem| {
         // The parser's message may quote the URL.
-        Code::ValidationFailed => Problem::new(
-            Code::ValidationFailed,
-            "the body can have the texts url, signing_secret, format, group and team, and the list kinds",
-        ),
-        _ => problem,
+        let detail = "the body can have the texts url, signing_secret, format, group and team, and the list kinds";
+        if problem.code() == Code::ValidationFailed { Problem::new(Code::ValidationFailed, detail) } else { problem }
     })?;
     let mut edit = Edit::parse(&api, body)?;
     let fleet = prepare_to_encrypt(&api, &mut write).await?.fleet;

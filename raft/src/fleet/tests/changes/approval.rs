@@ -29,7 +29,7 @@ impl Log {
     }
 
     fn ending(&self, id: ChangeRequestId) -> Option<Ending> {
-        self.fleet.change_request(id).unwrap().decision.as_ref().map(|decision| decision.ending)
+        self.fleet.change_request(id)?.decision.as_ref().map(|decision| decision.ending)
     }
 }
 
