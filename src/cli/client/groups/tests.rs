@@ -58,7 +58,7 @@ fn options_of_the_change_are_sent_in_the_query() {
     let GroupsCommand::Put(args) = TestCli::parse_from(words.split(' ')).command else {
         panic!("expected `groups put`");
     };
-    let query = json!({"dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9"});
+    let query = json!({"dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9", "comment": null, "emergency": null});
     assert_eq!(json!(args.overrides.query(&args.effect)), query);
 }
 
