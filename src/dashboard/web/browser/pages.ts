@@ -60,6 +60,7 @@ export const VIEWS: Record<string, View> = {
     act: clicks('Show the merged file'),
     text: 'Merged from node-agent@1 and long-retry@1',
   },
+  'change-requests': { path: '/change-requests', text: 'No change requests yet' },
   secrets: { path: '/secrets', text: 'No secrets yet' },
   rollouts: { path: '/rollouts', text: 'Rolled back' },
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },

@@ -1,8 +1,15 @@
 /** Requests that can alter what agents run. Each has a dry run, which answers with the effect. */
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import type { Effect, ExpectedDrop } from './types'
+import type { ChangeRequest, Effect, ExpectedDrop } from './types'
 
-export interface ChangeOptions {
+export interface ApprovalOptions {
+  /** The reason for the change, which its approver reads. */
+  comment?: string
+  /** The reason why an administrator skips the approval. */
+  emergency?: string
+}
+
+export interface ChangeOptions extends ApprovalOptions {
   dry_run?: boolean
   max_affected?: number
   /** The reason for an emergency, which skips the plan. */
@@ -16,15 +23,18 @@ export interface ChangeOptions {
 export interface Change<T extends { effect?: Effect } = { effect?: Effect }> {
   /** Everything that the request depends on. The dry run is repeated when it differs. */
   key: unknown[]
-  /** Sends the request. A real deletion has no answer. */
-  send: (options: ChangeOptions) => Promise<T | undefined>
+  /** Sends the request. A real deletion has no answer. A change that needs approval answers with a change request. */
+  send: (options: ChangeOptions) => Promise<T | ChangeRequest | undefined>
 }
+
+export const isChangeRequest = (answer: object | undefined): answer is ChangeRequest =>
+  answer !== undefined && 'requested_by' in answer
 
 /** A dry run scans the fleet, so neither events nor writes repeat it. */
 export const dryRunQuery = <T extends { effect?: Effect }>(change: Change<T> | undefined, options: ChangeOptions) =>
   queryOptions({
     queryKey: ['dry-run', change?.key, options],
-    queryFn: async () => (await change?.send({ ...options, dry_run: true })) ?? null,
+    queryFn: async () => ((await change?.send({ ...options, dry_run: true })) ?? null) as T | null,
     placeholderData: keepPreviousData,
     staleTime: 'static',
     gcTime: 0,

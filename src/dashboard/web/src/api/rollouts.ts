@@ -55,8 +55,13 @@ export const rolloutPreviewQuery = (body: NewRollout) =>
 /** A dry run answers with a preview, and the real request with the rollout. */
 export const startRollout = (rollout: NewRollout): Change<Rollout | RolloutPreview> => ({
   key: ['start', rollout],
-  send: ({ dry_run, ...options }) =>
-    unwrapWrite(api.POST('/api/v1/rollouts', { params: { query: { dry_run } }, body: { ...rollout, ...options } })),
+  send: ({ dry_run, comment, emergency, ...options }) =>
+    unwrapWrite(
+      api.POST('/api/v1/rollouts', {
+        params: { query: { dry_run, comment, emergency } },
+        body: { ...rollout, ...options },
+      }),
+    ),
 })
 
 export const rollBack = (id: string): Change => ({

@@ -4,6 +4,7 @@ import type { Change, ChangeOptions } from '~/api/changes'
 import type { ApiError } from '~/api/client'
 import { useRefresh } from '~/api/refresh'
 import type { Effect, ExpectedDrop } from '~/api/types'
+import { exposedBy } from '~/domain/effect'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
 import { Dialog } from '~/ui/Dialog'
@@ -36,11 +37,12 @@ interface Props<T extends { effect?: Effect }> {
   children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
   /** A control to the left of the buttons. */
   aside?: ReactNode
+  /** Runs after the change was made, but not after a request for approval. */
   onDone?: (answer: T | undefined) => unknown
   onClose: () => void
 }
 
-/** Shows the effect of a change while the operator edits it, and makes the change. */
+/** Shows the effect of a change while the operator edits it, and makes the change or requests its approval. */
 export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const { title, verb, change, children, onDone, onClose } = props
   const [options, setOptions] = useState<ChangeOptions>({ expected_drop: props.expectedDrop })
@@ -53,24 +55,26 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const key = JSON.stringify(request?.key)
   const expected_drop = props.hasDataGate ? options.expected_drop : undefined
   const all = { ...options, expected_drop, allow_missing: (request && allowsMissingFor === key) || undefined }
-  const { preview, isChecking, problem, checkAgain, mutation } = useChange(request, all, async (answer) => {
+  const { preview, isChecking, problem, checkAgain, sending, send } = useChange(request, all, async (answer) => {
     // Leave the page first, because its resource may no longer exist.
     await onDone?.(answer)
     await refresh()
     onClose()
   })
+  const { mutation } = sending
   const effect = preview?.effect
   const blockedBy = problem?.code === 'rollout_open' ? props.openRollout : undefined
-  // A plan protects the other agents.
-  const exposed = effect ? effect.at_once + effect.unmanaged : 0
+  // The approver confirms the number for a request.
+  const exposed = effect && !sending.isRequest ? exposedBy(effect) : 0
   const disabledReason =
     lacks ??
+    sending.lacks ??
     (isChecking ? 'The effect is being computed.' : undefined) ??
     (preview || (props.isWayBack && problem?.isTemporary) ? undefined : 'The change was not accepted.') ??
     (isConfirmed(typed, exposed) ? undefined : 'Type the number of agents.')
   const submit = (event: FormEvent) => {
     event.preventDefault()
-    if (!disabledReason && !mutation.isPending) mutation.mutate(effect)
+    if (!disabledReason && !mutation.isPending) send()
   }
   return (
     <Dialog onClose={onClose} title={title} size={props.size ?? 560}>
@@ -87,6 +91,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
             onChange={(expected_drop) => setOptions({ ...options, expected_drop })}
           />
         )}
+        {sending.fields}
         <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
         <div className={dialog.buttons}>
@@ -99,7 +104,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
             why={disabledReason}
             loading={mutation.isPending}
           >
-            {typeof verb === 'string' ? verb : verb(preview)}
+            {sending.verbOr(typeof verb === 'string' ? verb : verb(preview))}
           </ActionButton>
         </div>
       </form>

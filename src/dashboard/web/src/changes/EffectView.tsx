@@ -1,5 +1,6 @@
 import { useState } from 'react'
 import type { Effect } from '~/api/types'
+import { UnifiedDiff } from '~/diff/Diff'
 import { effectLines } from '~/domain/effect'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './EffectView.module.css'
@@ -21,27 +22,13 @@ export const EffectView = ({ effect }: { effect: Effect }) => (
   </div>
 )
 
-const KINDS: Record<string, string> = { '+': 'added', '-': 'removed', '@': 'place' }
-
 /** A diff can be long, so its lines are rendered only while it is open. */
 function GroupDiff({ group, text }: Effect['diffs'][number]) {
   const [isOpen, setOpen] = useState(false)
-  const title = `Differences in ${group}`
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
-      <summary>{title}</summary>
-      {isOpen && (
-        <pre tabIndex={0} role="region" aria-label={title}>
-          {text
-            .trimEnd()
-            .split('\n')
-            .map((line, index) => (
-              <span key={index} data-kind={/^(---|\+\+\+) /.test(line) ? 'place' : KINDS[line.charAt(0)]}>
-                {line}
-              </span>
-            ))}
-        </pre>
-      )}
+      <summary>Differences in {group}</summary>
+      {isOpen && <UnifiedDiff text={text} place={group} />}
     </details>
   )
 }

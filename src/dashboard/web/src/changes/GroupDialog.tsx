@@ -1,8 +1,9 @@
-import { Checkbox, NumberInput, Textarea, TextInput } from '@mantine/core'
+import { Checkbox, NativeSelect, NumberInput, Textarea, TextInput } from '@mantine/core'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { putGroup } from '~/api/groups'
 import type { Group, PutGroup } from '~/api/types'
+import { APPROVALS } from '~/domain/approval'
 import { TELEMETRY_COST } from '~/domain/flow'
 import { agents, capitalize } from '~/domain/format'
 import { takenText } from '~/domain/group'
@@ -16,7 +17,7 @@ import classes from './GroupDialog.module.css'
 
 const wordsOf = (text: string) => text.split(/[\s,]+/).filter(Boolean)
 
-/** Creates a group, or changes its members, variables and telemetry. */
+/** Creates a group, or changes its members, variables, approval and telemetry. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
   // The request must fail if somebody else changes the group while the dialog is open.
   const [original] = useState(group)
@@ -27,6 +28,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [variables, setVariables] = useState(originalVariables)
   const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
+  const [approval, setApproval] = useState(original?.approval ?? 'none')
   const [team, setTeam] = useState(original?.team ?? '')
   const [teams, setTeams] = useState<string>()
   const navigate = useNavigate()
@@ -34,6 +36,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     selector,
     priority,
     telemetry,
+    approval,
     addresses: wordsOf(addresses),
     team: team || undefined,
     teams: team || teams === undefined ? undefined : wordsOf(teams),
@@ -95,6 +98,13 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             value={variables}
             onChange={(event) => setVariables(event.currentTarget.value)}
             classNames={{ input: classes.code }}
+          />
+          <NativeSelect
+            label="Approval"
+            description={APPROVALS[approval]?.description}
+            data={Object.entries(APPROVALS).map(([value, { label }]) => ({ value, label }))}
+            value={approval}
+            onChange={(event) => setApproval(event.currentTarget.value as Group['approval'])}
           />
           <Checkbox
             label="Telemetry: see its data, and stop rollouts that lose data"

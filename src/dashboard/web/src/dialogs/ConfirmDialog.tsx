@@ -1,7 +1,9 @@
 import { Button } from '@mantine/core'
 import { useMutation } from '@tanstack/react-query'
-import type { ReactNode } from 'react'
+import { useState, type ReactNode } from 'react'
 import { useRefresh } from '~/api/refresh'
+import { ActionButton } from '~/ui/ActionButton'
+import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
@@ -11,6 +13,8 @@ interface Props {
   /** The label of the button. */
   verb: string
   isDangerous?: boolean
+  /** The number of agents that change at once. The user has to type a large one. */
+  exposed?: number
   /** The effect of the action. */
   children: ReactNode
   run: () => Promise<unknown>
@@ -19,7 +23,8 @@ interface Props {
 }
 
 /** Confirms an action. Shows its effect, and the error if it fails. */
-export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone, onClose }: Props) {
+export function ConfirmDialog({ title, verb, isDangerous, exposed = 0, children, run, onDone, onClose }: Props) {
+  const [typed, setTyped] = useState('')
   const refresh = useRefresh()
   const mutation = useMutation({
     mutationFn: run,
@@ -34,17 +39,19 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
     <Dialog onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         <p>{children}</p>
+        <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
-          <Button
+          <ActionButton
+            why={isConfirmed(typed, exposed) ? undefined : 'Type the number of agents.'}
             variant="filled"
             color={isDangerous ? 'danger' : undefined}
             loading={mutation.isPending}
             onClick={() => mutation.mutate()}
           >
             {verb}
-          </Button>
+          </ActionButton>
         </div>
       </div>
     </Dialog>

@@ -14,6 +14,7 @@ interface GroupState {
   pace?: string
   plan?: unknown
   telemetry?: unknown
+  approval?: unknown
   temporary_parts?: unknown
 }
 
@@ -37,6 +38,7 @@ function groupChange({ before, after, target }: Activity): string {
   if (JSON.stringify(old.temporary_parts) !== JSON.stringify(now.temporary_parts))
     return `changed the temporary parts of ${target}`
   if (old.telemetry !== now.telemetry) return `switched the telemetry of ${target}`
+  if (old.approval !== now.approval) return `changed the approval setting of ${target}`
   if (old.priority !== now.priority) return `changed the priority of ${target}`
   if (JSON.stringify([old.pace, old.plan]) !== JSON.stringify([now.pace, now.plan]))
     return `changed the rollout plan of ${target}`
@@ -50,6 +52,11 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'group.lift': ({ target }) => `lifted the quarantine in ${target}`,
   'group.revert': ({ target, after }) => `reverted ${target}${runs(after) ? ` to ${runs(after)}` : ''}`,
   'change.now': ({ target }) => `skipped the plan of ${target} in an emergency`,
+  'change.emergency': ({ target }) => `skipped the approval of ${target} in an emergency`,
+  'change_request.open': ({ target }) => `opened change request ${target}`,
+  'change_request.approve': ({ target }) => `approved change request ${target}`,
+  'change_request.reject': ({ target }) => `rejected change request ${target}`,
+  'change_request.withdraw': ({ target }) => `withdrew change request ${target}`,
   'change.expected_drop': ({ target }) => `declared that ${target} drops data on purpose`,
   'version.create': ({ target }) => `saved ${target}`,
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,

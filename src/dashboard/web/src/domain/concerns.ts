@@ -3,13 +3,14 @@ import type { Tone } from './tones'
 
 interface ConcernLink {
   label: string
-  to: '/groups/$name' | '/agents' | '/cluster' | '/flow' | '/secrets' | '/settings'
+  to: '/groups/$name' | '/agents' | '/cluster' | '/flow' | '/secrets' | '/settings' | '/change-requests/$id'
   search?: { filter: string }
-  params?: { name: string }
+  params?: { name: string } | { id: string }
 }
 
-/** Links to the page where a problem can be fixed: its agents, its group, the flow, the secrets, the settings, or the cluster. */
-export function linkTo({ code, filter, groups: [name], agents }: Concern): ConcernLink {
+/** Links to the page where a problem can be fixed. */
+export function linkTo({ code, filter, groups: [name], agents, change_request: id }: Concern): ConcernLink {
+  if (id) return { label: 'Review', to: '/change-requests/$id', params: { id } }
   if (code === 'data_loss') return { label: 'Show flow', to: '/flow' }
   if (code.startsWith('secrets_')) return { label: 'Show secrets', to: '/secrets' }
   if (code === 'notification_failing') return { label: 'Show notifications', to: '/settings' }
@@ -19,4 +20,5 @@ export function linkTo({ code, filter, groups: [name], agents }: Concern): Conce
   return agents ? { label: 'Show agents', to: '/agents' } : { label: 'Show cluster', to: '/cluster' }
 }
 
-export const toneOf = ({ severity }: Concern): Tone => (severity === 'error' ? 'bad' : 'warn')
+export const toneOf = ({ severity, change_request }: Concern): Tone =>
+  change_request ? 'busy' : severity === 'error' ? 'bad' : 'warn'

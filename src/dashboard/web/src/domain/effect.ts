@@ -90,5 +90,8 @@ export function effectLines(effect: Effect): EffectLine[] {
   ]
 }
 
+/** Counts the agents that no plan protects from a change. */
+export const exposedBy = ({ at_once, unmanaged }: Effect) => at_once + unmanaged
+
 /** Whether stages, a start time or a change window delay the change. */
 export const isDelayed = ({ starts }: Effect) => starts.some(({ plan, starts_at }) => plan === 'staged' || starts_at)

@@ -12,6 +12,7 @@ const INVALIDATED_BY: Record<string, QueryKey[]> = {
   watch: [['agents']],
   region: [SCOPE ? [] : ['regions']],
   rollout: [['rollouts'], ['groups'], ['activity']],
+  change_request: [['change-requests'], ['summary'], ['activity']],
   dispatch: [['dispatches'], ['activity']],
   node: [['cluster'], ['activity']],
   leader: [['cluster'], ['activity']],

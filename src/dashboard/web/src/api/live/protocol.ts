@@ -28,6 +28,7 @@ export const COMMON_KINDS = [
   'group.changed',
   'group.deleted',
   'rollout.changed',
+  'change_request.changed',
   'dispatch.changed',
   'node.changed',
   'leader.changed',

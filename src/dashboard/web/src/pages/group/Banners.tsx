@@ -1,7 +1,9 @@
 import { useDisclosure } from '@mantine/hooks'
-import { useQuery } from '@tanstack/react-query'
+import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
+import { changeRequestsQuery } from '~/api/change-requests'
 import { memberCountsQuery } from '~/api/counts'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
+import { SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { QuarantineNote } from '~/changes/QuarantineNote'
@@ -23,12 +25,30 @@ export function Banners({ group }: { group: Group }) {
     <div className={classes.banners}>
       {quarantine && <QuarantineNote group={group} quarantine={quarantine} />}
       {group.latest_rollout && <RolloutNote id={group.latest_rollout} hasSettled={!group.next} />}
+      {!SCOPE && <RequestNotes group={group.name} />}
       <HeldNote group={group} />
       {group.warnings?.map((warning) => (
         <Note key={warning} tone="warn" title={capitalize(warning)} />
       ))}
     </div>
   )
+}
+
+function RequestNotes({ group }: { group: string }) {
+  return useInfiniteQuery(changeRequestsQuery({ group, state: 'open' })).data?.map(({ id, title, requested_by }) => (
+    <Note
+      key={id}
+      tone="busy"
+      title={`Change request ${id} waits for approval`}
+      actions={
+        <LinkButton to="/change-requests/$id" params={{ id }}>
+          Review
+        </LinkButton>
+      }
+    >
+      {title}. Requested by {requested_by}.
+    </Note>
+  ))
 }
 
 /** The latest rollout, while it is open or if it has stranded agents. */

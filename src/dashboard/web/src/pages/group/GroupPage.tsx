@@ -4,6 +4,7 @@ import { isMissing } from '~/api/client'
 import { groupQuery } from '~/api/groups'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
+import { APPROVALS } from '~/domain/approval'
 import { teamText } from '~/domain/group'
 import columns from '~/ui/Columns.module.css'
 import { Empty } from '~/ui/Empty'
@@ -56,6 +57,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
         {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
         <span>priority {group.priority}</span>
         {teamText(group) && <span>{teamText(group)}</span>}
+        {group.approval !== 'none' && <span>{APPROVALS[group.approval]?.label.toLowerCase()}</span>}
         <span>
           changed <Time at={group.changed_at} /> by {group.changed_by}
         </span>

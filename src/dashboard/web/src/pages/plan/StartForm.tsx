@@ -1,10 +1,11 @@
 import { Checkbox } from '@mantine/core'
-import { useMutation, useQueryClient } from '@tanstack/react-query'
+import { useQueryClient } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { NewRollout, Rollout, RolloutPreview } from '~/api/types'
+import { useSend } from '~/changes/use-send'
 import { agents, plannedTime, plural, versionName } from '~/domain/format'
 import classes from '~/plan/Plan.module.css'
 import { ActionButton } from '~/ui/ActionButton'
@@ -27,32 +28,36 @@ function summaryOf({ from, to, stages, starts_at }: RolloutPreview) {
   return `${versionName(to)} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
 }
 
-/** Sums up a plan, and starts it. */
+/** Sums up a plan, and starts it or requests its approval. */
 export function StartForm({ request, preview, status, open }: Props) {
   const [typed, setTyped] = useState('')
   const [replaced, setReplaced] = useState<string>()
   const navigate = useNavigate()
   const client = useQueryClient()
   const refresh = useRefresh()
-  const start = useMutation({
-    // A version that was saved after the preview must not start in its place.
-    mutationFn: ({ to }: RolloutPreview) =>
-      startRollout({ ...request, configuration: { name: to.name, version: to.version } }).send({}) as Promise<Rollout>,
-    onSuccess: (rollout) => {
+  const sending = useSend<Rollout | RolloutPreview>(
+    preview?.effect,
+    (answer) => {
+      const rollout = answer as Rollout
       client.setQueryData(rolloutQuery(rollout.id).queryKey, rollout)
+      void refresh(['rollouts'])
       return navigate({ to: '/rollouts/$id', params: { id: rollout.id } })
     },
-    onSettled: () => void refresh(['rollouts']),
-  })
-  const first = preview?.stages[0]?.agents ?? 0
+    () => void refresh(['rollouts']),
+  )
+  const { error, isPending, mutate } = sending.mutation
+  // A version that was saved after the preview must not start in its place.
+  const start = ({ to: { name, version } }: RolloutPreview) =>
+    mutate({ change: startRollout({ ...request, configuration: { name, version } }), options: {} })
+  const first = sending.isRequest ? 0 : (preview?.stages[0]?.agents ?? 0)
   const disabledReason = () => {
     if (!preview) return status
     if (open && replaced !== open.id) return 'Confirm that the open rollout ends.'
-    return isConfirmed(typed, first) ? undefined : 'Type the number of agents in the first stage.'
+    return isConfirmed(typed, first) ? sending.lacks : 'Type the number of agents in the first stage.'
   }
   return (
     <>
-      {start.error && <Failure title="Not started" error={start.error} />}
+      {error && <Failure title="Not started" error={error} />}
       {open && (
         <Checkbox
           label={`End the open rollout of ${versionName(open.to)} that ${open.started_by} started`}
@@ -60,16 +65,17 @@ export function StartForm({ request, preview, status, open }: Props) {
           onChange={(event) => setReplaced(event.currentTarget.checked ? open.id : undefined)}
         />
       )}
+      {sending.fields}
       <div className={classes.submit}>
         <p role="status">{preview ? summaryOf(preview) : status}</p>
         <ConfirmNumber size={first} typed={typed} onType={setTyped} />
         <ActionButton
           variant="filled"
           why={disabledReason()}
-          loading={start.isPending}
-          onClick={() => preview && start.mutate(preview)}
+          loading={isPending}
+          onClick={() => preview && start(preview)}
         >
-          {preview?.starts_at ? 'Schedule rollout' : 'Start rollout'}
+          {sending.verbOr(preview?.starts_at ? 'Schedule rollout' : 'Start rollout')}
         </ActionButton>
       </div>
     </>

@@ -1,0 +1,46 @@
+/** Makes a change, or requests its approval. Every form that makes a change sends it through this hook. */
+import { useMutation, useQueryClient } from '@tanstack/react-query'
+import { useNavigate } from '@tanstack/react-router'
+import { useState } from 'react'
+import { changeRequestQuery } from '~/api/change-requests'
+import { isChangeRequest, type ApprovalOptions, type Change, type ChangeOptions } from '~/api/changes'
+import type { Effect } from '~/api/types'
+import { ApprovalFields } from './ApprovalFields'
+
+/**
+ * `effect` is that of the dry run. `onMade` runs only if the change was made. If the node answers with a change request,
+ * the browser goes to its page.
+ */
+export function useSend<T extends { effect?: Effect }>(
+  effect: Effect | undefined,
+  onMade: (answer: T | undefined) => Promise<unknown>,
+  onError?: (error: Error) => void,
+) {
+  const [chosen, choose] = useState<ApprovalOptions>({})
+  const client = useQueryClient()
+  const navigate = useNavigate()
+  const needsApproval = Boolean(effect?.approval?.length)
+  const emergency = needsApproval ? chosen.emergency?.trim() : undefined
+  const isRequest = needsApproval && emergency === undefined
+  const approval = isRequest ? { comment: chosen.comment?.trim() || undefined } : { emergency }
+  const mutation = useMutation({
+    mutationFn: ({ change, options }: { change: Change<T>; options: ChangeOptions }) =>
+      change.send({ ...options, ...approval }),
+    onSuccess: (answer) => {
+      if (!isChangeRequest(answer)) return onMade(answer)
+      client.setQueryData(changeRequestQuery(answer.id).queryKey, answer)
+      return navigate({ to: '/change-requests/$id', params: { id: answer.id } })
+    },
+    onError,
+  })
+  return {
+    mutation,
+    /** Whether sending only asks for approval. */
+    isRequest,
+    /** The label of the button, given its usual one. */
+    verbOr: (verb: string) => (isRequest ? 'Request approval' : verb),
+    /** A sentence that says what the fields still need. */
+    lacks: emergency === '' ? 'Give a reason for skipping the approval.' : undefined,
+    fields: <ApprovalFields effect={effect} options={chosen} onChange={choose} />,
+  }
+}

@@ -1,0 +1,81 @@
+import { useQuery } from '@tanstack/react-query'
+import { getRouteApi, Link } from '@tanstack/react-router'
+import { changeRequestQuery } from '~/api/change-requests'
+import { isMissing } from '~/api/client'
+import type { ChangeRequest } from '~/api/types'
+import { requestView } from '~/domain/approval'
+import columns from '~/ui/Columns.module.css'
+import { Empty } from '~/ui/Empty'
+import { LinkButton } from '~/ui/LinkButton'
+import { Loaded } from '~/ui/Loaded'
+import { Page } from '~/ui/Page'
+import { Status } from '~/ui/Status'
+import { Time } from '~/ui/Time'
+import { Changes } from './Changes'
+import { Consequences } from './Consequences'
+import { DecisionForm } from './DecisionForm'
+import { Outcome } from './Outcome'
+import { Recipients } from './Recipients'
+import { Review } from './Review'
+import classes from './ChangeRequestPage.module.css'
+
+const route = getRouteApi('/change-requests/$id')
+
+const LIST = <Link to="/change-requests">Change requests</Link>
+
+export function ChangeRequestPage() {
+  const { id } = route.useParams()
+  const request = useQuery(changeRequestQuery(id))
+  if (isMissing(request.error)) {
+    return (
+      <Page title="Change request not found" above={LIST}>
+        <Empty
+          title="No change request has this id"
+          action={<LinkButton to="/change-requests">All change requests</LinkButton>}
+        />
+      </Page>
+    )
+  }
+  return (
+    <Loaded query={request} rows={10}>
+      {(found) => <Details key={id} request={found} />}
+    </Loaded>
+  )
+}
+
+const Details = ({ request }: { request: ChangeRequest }) => (
+  <Page
+    title={request.title}
+    above={
+      <>
+        {LIST} › {request.id}
+      </>
+    }
+    lead={
+      <span className={classes.lead}>
+        <Status strong view={requestView(request)} />
+        <span>
+          requested <Time at={request.requested_at} /> by {request.requested_by}
+        </span>
+        {request.team && <span>team {request.team}</span>}
+      </span>
+    }
+  >
+    <Outcome request={request} />
+    <div className={`${columns.columns} ${classes.page}`}>
+      <div>
+        <Consequences request={request} />
+        <Recipients request={request} />
+        <Changes request={request} />
+      </div>
+      <div>
+        <Review request={request} />
+      </div>
+      {(request.state === 'open' || request.can_withdraw) && (
+        <div>
+          <DecisionForm request={request} />
+        </div>
+      )}
+    </div>
+  </Page>
+)
