@@ -71,7 +71,7 @@ pub(crate) enum Violation {
 #[derive(Debug)]
 enum Message {
     Renew(usize, Epoch, RenewalStart),
-    Propose(Proposal, Waiter),
+    Propose(Box<Proposal>, Waiter),
     /// Claims or releases the sessions of agents.
     Claim(usize, Epoch, Vec<SessionOp>),
     Registered(usize, Epoch),
@@ -253,7 +253,7 @@ impl World {
                     leader.renewals.push((from, epoch, sent));
                 }
             }
-            Message::Propose(proposal, waiter) => self.propose(proposal, waiter),
+            Message::Propose(proposal, waiter) => self.propose(*proposal, waiter),
             Message::Claim(from, epoch, ops) => self.propose_batch(from, epoch, ops),
             Message::Registered(to, epoch) => self.nodes[to].reset_epoch(Some(epoch)),
             Message::Renewed(to, epoch, sent, live) => {

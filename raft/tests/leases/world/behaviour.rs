@@ -48,7 +48,7 @@ impl World {
             opamp_address: "".into(),
             admin_address: "".into(),
         });
-        self.send(node_index, Message::Propose(register, Waiter::Registration(node_index)));
+        self.send(node_index, Message::Propose(Box::new(register), Waiter::Registration(node_index)));
     }
 
     /// Releases resources that the log assigns to the node, but that the node does not consider its own. This happens
@@ -97,7 +97,7 @@ impl World {
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
             });
-            self.send(node_index, Message::Propose(acquire, Waiter::Lease(node_index, epoch, name)));
+            self.send(node_index, Message::Propose(Box::new(acquire), Waiter::Lease(node_index, epoch, name)));
         }
     }
 
@@ -122,7 +122,7 @@ impl World {
                 } else {
                     write.under_lease(name.into(), fence)
                 };
-                self.schedule_message(delay_ms, Message::Propose(write, Waiter::Write(name, fence.0)));
+                self.schedule_message(delay_ms, Message::Propose(Box::new(write), Waiter::Write(name, fence.0)));
             }
         }
     }
@@ -139,7 +139,7 @@ impl World {
             Resource::Lease(name) => {
                 let name = name.into();
                 let release = Proposal::ReleaseLease(ReleaseLease { name, fence });
-                self.send(node_index, Message::Propose(release, Waiter::NoCaller));
+                self.send(node_index, Message::Propose(Box::new(release), Waiter::NoCaller));
             }
         }
     }

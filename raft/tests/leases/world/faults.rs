@@ -58,7 +58,7 @@ impl World {
         let delay_ms = 10;
         for proposal in [Proposal::DrainNode(DrainNode { node, epoch }), Proposal::LeaveNode(LeaveNode { node, epoch })]
         {
-            self.schedule_message(delay_ms, Message::Propose(proposal, Waiter::NoCaller));
+            self.schedule_message(delay_ms, Message::Propose(Box::new(proposal), Waiter::NoCaller));
         }
     }
 
