@@ -46,6 +46,8 @@ fn apply_prints_the_link_of_its_request_and_can_wait_for_the_decision() {
     let waiting = command_for(&node, &words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     eventually("the second request", || open().is_some());
     run_line(&node, &format!("change-requests approve {} {jonas}", open().unwrap())).ok();
-    assert_contains(&Output::from(waiting.wait_with_output().unwrap()).ok(), &["applied, approved by jonas"]);
+    let waited = Output::from(waiting.wait_with_output().unwrap());
+    assert_contains(&waited.err, &["waiting for approval: http"]);
+    assert_contains(&waited.succeeded(), &["applied, approved by jonas"]);
     assert_contains(&run_line(&node, &apply).ok(), &["nothing to change"]);
 }

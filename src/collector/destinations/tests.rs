@@ -86,7 +86,8 @@ fn only_exporters_in_pipelines_of_the_merged_files_count() {
     let base = "exporters: {otlp: {endpoint: 'old:1'}, otlp/unused: {endpoint: 'unused:1'}}\nconnectors: {count: }\n\
                 service: {pipelines: {logs: {exporters: [otlp, count]}}}";
     let found = destinations(&[("a.yaml", base), ("b.yaml", "exporters::otlp::endpoint: new:1"), ("c.yaml", "# none")]);
-    assert_eq!(found, Destinations { addresses: ["new:1".to_owned()].into(), ..Destinations::default() });
+    let (addresses, signals) = (["new:1".to_owned()].into(), [("new:1".to_owned(), "logs")].into());
+    assert_eq!(found, Destinations { addresses, signals, ..Destinations::default() });
 }
 
 #[test]

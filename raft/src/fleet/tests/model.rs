@@ -155,7 +155,9 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
         if change.now.is_some() || change.expected_drop.is_some()
             || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
-    let count = if may_leave_more { records.len().min(expected) } else { records.len() };
+    // An approval leaves its own record before those of its change.
+    let is_approval = matches!(applied.outcome, Outcome::Decided(crate::records::Ending::Applied));
+    let count = if may_leave_more || is_approval { records.len().min(expected) } else { records.len() };
     assert_eq!(count, expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);

@@ -32,6 +32,7 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
             "created_at": "2023-11-14T22:13:20.000Z",
             "created_by": "operator",
             "same_bytes_as": null,
+            "groups_behind": 0,
             "findings": [{
                 "severity": "warning",
                 "rule": "no_pipelines",

@@ -66,6 +66,7 @@ async fn group_has_all_fields_and_current_counts() {
         "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
         "taken_by": [],
         "addresses": [],
+        "approval": "none",
         "telemetry": "off",
         "variables": {},
         "warnings": [],

@@ -24,6 +24,12 @@ async fn put(app: &TestApp, query: &str, body: Value) -> TestResponse {
     app.write(Method::PUT, &format!("/secrets/key{query}")).json(&body).send().await
 }
 
+/// Rolls back the open rollout of `prod`.
+async fn roll_back(app: &TestApp) {
+    let id = app.memory.view().fleet.open_rollout("prod").unwrap().id;
+    app.write(Method::POST, &format!("/rollouts/{id}/rollback")).send().await.ok(200);
+}
+
 async fn assign(app: &TestApp, name: &str, text: &str, mut group: Value) -> TestResponse {
     app.upload_version(name, text).await;
     group["selector"] = group.get("selector").cloned().unwrap_or(json!(format!("env={name}")));
@@ -126,7 +132,7 @@ async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
         app.open_to_all("prod", 2);
         app.answer_offers(&[agent], ConfigStatus::Failed, "refused");
         assert_eq!(desired_values(&app, agent), [way_back]);
-        app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+        roll_back(&app).await;
         assert_eq!(desired_values(&app, agent).contains(&1), !revoke_old);
     }
 }

@@ -27,10 +27,10 @@ pub(super) struct PartArgs {
 
 fn parse_part(text: &str) -> Result<Part, String> {
     let (version, selector) = text.split_once(':').map_or((text, None), |(version, it)| (version, Some(it.to_owned())));
-    if selector.as_ref().is_some_and(|selector| selector.ends_with("+override")) {
+    let overriding = version.strip_suffix("+override");
+    if overriding.is_none() && selector.as_ref().is_some_and(|selector| selector.ends_with("+override")) {
         return Err("+override goes before the selector: NAME+override:SELECTOR".to_owned());
     }
-    let overriding = version.strip_suffix("+override");
     let VersionName { name, version } = parse_version_name(overriding.unwrap_or(version))?;
     Ok(Part { name, version, selector, r#override: overriding.is_some(), until: None })
 }
@@ -117,7 +117,7 @@ mod tests {
             until: None,
         };
         assert_eq!(parse_part("a.b@3+override:url=x:1@2+override"), Ok(expected));
-        assert!(parse_part("a+other").is_err());
+        assert!(parse_part("a+other").is_err() && parse_part("a:app=web+override").is_err());
     }
 
     #[test]

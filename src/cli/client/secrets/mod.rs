@@ -175,7 +175,8 @@ fn users_text(secret: &Secret) -> String {
     let user = |SecretUser { group, versions }: &SecretUser| match versions[..] {
         [] => format!("{group} (no value)"),
         [version] if version == secret.version => group.to_string(),
-        _ => format!("{group} (version {})", joined(versions, " and ")),
+        [version] => format!("{group} (version {version})"),
+        _ => format!("{group} (versions {})", joined(versions, ", ")),
     };
     joined(secret.used_by.iter().map(user), ", ")
 }

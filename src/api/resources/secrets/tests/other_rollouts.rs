@@ -64,7 +64,7 @@ async fn revoking_a_value_that_an_open_rollout_drops_needs_that_rollout_and_a_ro
     assert_eq!(named["effect"]["changed"], 1);
     assert_eq!(revoked_concern(&app).await.unwrap(), "warning");
 
-    app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    super::roll_back(&app).await;
     assert_eq!(revoked_concern(&app).await.unwrap(), "error");
     put(&app, "?now=leak", json!({"value": "second value"})).await.ok(200);
     app.open_to_all("prod", 1);
