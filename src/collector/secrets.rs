@@ -15,6 +15,7 @@ use ampora_view::redact::{self, Certainty};
 
 pub use self::connections::HostProblem;
 pub(crate) use self::connections::is_address_setting;
+pub(crate) use self::holders::is_encoded;
 pub use self::holders::{HostError, SecretUse, Untraceable, uses};
 use crate::references::{self, ValueKind};
 use crate::variables;

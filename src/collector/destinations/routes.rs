@@ -9,11 +9,20 @@ use sha2::{Digest, Sha256};
 
 use super::LOCAL_EXPORTERS;
 use crate::check::{self, SourceFile, walk};
-use crate::secrets::{self, is_address_setting};
+use crate::secrets::{self, is_address_setting, is_encoded};
 use crate::{bridge, synopsis};
 
 /// The fields of a bridge's resource that cannot redirect its collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
+
+/// The extensions that only listen at their endpoint. Every setting of any other extension counts.
+const LISTENERS: [&str; 4] = ["health_check", "healthcheckv2", "pprof", "zpages"];
+
+/// The exporters whose addresses are all known. Every setting of any other exporter counts, except for [`TUNING`].
+const OTLP_EXPORTERS: [&str; 4] = ["otlp", "otlp_grpc", "otlp_http", "otlphttp"];
+
+/// The settings that most exporters share, and that decide only how they send.
+const TUNING: [&str; 4] = ["compression", "retry_on_failure", "sending_queue", "timeout"];
 
 /// The digest of one fact about where data or a secret goes. The fact itself may contain a credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +56,8 @@ pub fn routes(files: &Files) -> BTreeSet<Route> {
         };
         let is_resource = bridge::is_resource(&root);
         walk(&root, &mut Vec::new(), &mut |path, node| {
+            // A collector decodes such a key or value, so it can be any setting.
+            routes.extend(is_encoded(node).then(|| Route(Sha256::digest(&file.body).into())));
             let Some(value) = node.text().filter(|_| !node.is_null()) else { return };
             let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).collect();
             let setting = match &path[..] {
@@ -77,14 +88,24 @@ fn setting<'a>(
     // A reference in the place of a component can stand for any settings.
     let is_opaque = inner.is_empty() && value.contains('$') || *section == "exporters" && unknown.contains(&id);
     let is_address = inner.iter().any(|key| is_address_setting(key)) && !is_plain_header(inner);
+    let is_tuning = inner.first().is_some_and(|key| TUNING.contains(key));
+    let is_remote_exporter = *section == "exporters" && !LOCAL_EXPORTERS.contains(&kind);
     let is_listed = match *section {
         _ if is_opaque => true,
+        // A queue's storage may be a remote one.
+        _ if is_remote_exporter
+            && (inner.last() == Some(&"storage") || !OTLP_EXPORTERS.contains(&kind) && !is_tuning) =>
+        {
+            true
+        }
+        "extensions" if !LISTENERS.contains(&kind) => true,
         _ if holders.contains(&*format!("{section}::{id}")) => is_address,
         // The name of an exporter does not matter.
-        "exporters" if !LOCAL_EXPORTERS.contains(&kind) => return is_address.then(|| inner.to_vec()),
-        // An extension listens at its own endpoint.
+        _ if is_remote_exporter => return is_address.then(|| inner.to_vec()),
         "extensions" => is_address && inner != ["endpoint"],
-        "service" => is_address && id == "telemetry" && inner.first() != Some(&"resource"),
+        "processors" => is_address,
+        // The resource becomes the agent's labels, which choose its group and fill its files.
+        "service" => id == "telemetry" && (is_address || inner.first() == Some(&"resource")),
         _ => false,
     };
     is_listed.then(|| path.to_vec())
@@ -137,6 +158,17 @@ service:
             ("id.example", "b.example", true),
             ("exporters: [otlp]", "exporters: [otlphttp]", true),
             ("/status'", "/status', headers: {key: '${ampora:secret.key}'}", true),
+            ("timeout: 5s", "!!binary dGltZW91dA==: 9s", true),
+            ("timeout: 5s", "sending_queue: {storage: db_storage}", true),
+            ("exporters:\n", "exporters:\n  awss3/unused: {s3uploader: {s3_bucket: theirs}}\n", true),
+            ("extensions: {", "extensions: {redis_storage: {endpoint: 'b.example:6379'}, ", true),
+            (
+                "extensions: {",
+                "extensions: {opamp: {agent_description: {non_identifying_attributes: {env: dev}}}, ",
+                true,
+            ),
+            ("processors: {", "processors: {remotetap: {endpoint: '0.0.0.0:12001'}, ", true),
+            ("service:\n", "service:\n  telemetry: {resource: {env: dev}}\n", true),
             ("service:\n", "service:\n  telemetry: {logs: {processors: [{endpoint: b.example}]}}\n", true),
         ] {
             assert!(BASE.contains(old), "{old}");

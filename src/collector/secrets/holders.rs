@@ -246,6 +246,6 @@ fn authenticators(component: &Component<'_>) -> BTreeSet<Option<String>> {
 }
 
 /// Returns whether a scalar, or a key of a map, is written in Base64.
-pub(super) fn is_encoded(node: &YamlNode) -> bool {
+pub(crate) fn is_encoded(node: &YamlNode) -> bool {
     node.entries().iter().map(|(key, _)| key).chain([node]).any(|it| it.tag == Some("binary"))
 }

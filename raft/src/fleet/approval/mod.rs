@@ -92,6 +92,12 @@ impl Fleet {
         };
         let reason = change.emergency.as_ref().ok_or_else(|| ApprovalRejection::Needed(Arc::clone(first)))?;
         check_length(reason, DETAIL_BYTES_MAX, "reason")?;
+        // A team's administrator overrides only the groups of that team.
+        if cx.team.is_some()
+            && groups.iter().any(|name| before.group(name).is_none_or(|it| it.team.as_ref() != cx.team))
+        {
+            return Err(Rejection::OutsideTeam);
+        }
         let team = cx.team.cloned().or_else(|| self.sole_owner(before, &groups));
         let after = Json::object([("reason", Json::from(reason))]);
         cx.audit_in(team.as_ref(), "change.emergency", &groups.join(", "), Json::Null, after);

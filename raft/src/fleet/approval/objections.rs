@@ -32,6 +32,10 @@ impl Fleet {
                 Edit::SetLabels(labels) => {
                     if let Some((old, new)) = before.agent(labels.agent).zip(after.agent(labels.agent)) {
                         found.extend(before.objections_to_labels(old, &new.server_labels));
+                        // The approver of new selectors has seen which agents they move with their present labels.
+                        let is_awaited = |group: &&Arc<Group>| before.awaits_other_members(&group.name);
+                        let group = before.group_of(old).filter(|_| old.server_labels != new.server_labels);
+                        found.extend(group.filter(is_awaited).and_then(|it| objection(it, ObjectionCause::Members)));
                     }
                 }
                 // A version or a secret reaches a group only by an edit of that group. Steering adds no release.
@@ -57,6 +61,12 @@ impl Fleet {
             }
         }
         found.into_iter().collect()
+    }
+
+    /// Returns `true` if a group has objected to an undecided request that changes which agents groups select.
+    fn awaits_other_members(&self, group: &Arc<str>) -> bool {
+        let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
+        undecided.any(|request| request.premises.alters_membership && request.groups.contains(group))
     }
 
     /// Returns the reasons why an agent needs approval to have exactly these server labels.

@@ -140,7 +140,10 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
     // These proposals write an audit record without changing the fleet.
     let is_audit_only = match entry.proposal.inner() {
-        Proposal::NoteRead(_) | Proposal::NoteSnapshot(_) | Proposal::NoteVersionRead(_) => true,
+        Proposal::NoteKeyExport(_)
+        | Proposal::NoteRead(_)
+        | Proposal::NoteSnapshot(_)
+        | Proposal::NoteVersionRead(_) => true,
         Proposal::SetMemberRole(SetMemberRole { before, role, .. }) => before != role,
         Proposal::TransferLeader(TransferLeader { before, to, .. }) => to.is_none() || before != to,
         _ => false,

@@ -66,6 +66,18 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
     let form: NewToken = write.json()?;
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
+    let owner = match form.owner {
+        None => write.caller.person.clone(),
+        Some(owner) => owner.as_deref().map(validate_owner).transpose()?,
+    };
+    // People are not confined to a team, so the token would approve and be audited in anybody's name.
+    if write.caller.team.is_some() && owner.is_some() && owner != write.caller.person {
+        return Err(Problem::at(
+            Code::Forbidden,
+            "/owner",
+            "only an administrator without a team can name another owner",
+        ));
+    }
     let (secret, id) = generate_secret(&api);
     let token = Token {
         id: id.clone(),
@@ -77,10 +89,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
         created_by: None,
-        owner: match form.owner {
-            None => write.caller.person.clone(),
-            Some(owner) => owner.as_deref().map(validate_owner).transpose()?,
-        },
+        owner,
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);

@@ -43,3 +43,12 @@ async fn only_an_administrator_approves_that_an_agent_changes_its_team() {
     site.answer("jonas", "approve", &request).await.problem(403, "forbidden");
     site.answer("ada", "approve", &request).await.ok(200);
 }
+
+#[tokio::test]
+async fn the_administrator_of_a_team_names_no_other_owner() {
+    let site = site().await;
+    site.add_person("ada", "ada", Role::Admin, Some("pay"));
+    let token = |owner| json!({"name": "second", "role": "operator", "owner": owner});
+    site.call("ada", "POST /tokens", token("ciso")).await.problem(403, "forbidden");
+    site.call("ada", "POST /tokens", token("ada")).await.ok(201);
+}

@@ -231,3 +231,10 @@ async fn the_files_of_a_group_without_members_are_shown() {
     assert_eq!(request["title"], "Agents will send logs to a new host: logs.example.net:443");
     assert!(request["effect"]["diffs"][0]["text"].as_str().unwrap().contains("logs.example.net"));
 }
+
+#[tokio::test]
+async fn labels_do_not_add_agents_to_an_open_request() {
+    let site = Site::new("always").await;
+    site.request("PUT /groups/lab", rival("app=lab", 20)).await;
+    site.request(&format!("PUT /agents/{}/labels", site.agents[0]), json!({"app": "lab"})).await;
+}
