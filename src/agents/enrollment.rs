@@ -186,12 +186,13 @@ async fn make_room(
         view.fleet.check_enrollment(uid, token, deadline_time(server), limits)
     };
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
-    // A token at its own limit may only evict its own agents.
+    // A token at its own limit, and the token of a team, may only evict its own agents.
+    let has_team = view.fleet.enrollment_token(token).is_some_and(|token| token.team().is_some());
     let is_token_full = why == EnrollmentRefusal::TokenLimit
         || check_with_token_limit(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
     let has_room = is_refused_by_limit
         && check_with_token_limit(None) == EnrollmentCheck::Eligible
-        && capacity::evict_one(server, is_token_full.then_some(token)).await;
+        && capacity::evict_one(server, (is_token_full || has_team).then_some(token)).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
 
