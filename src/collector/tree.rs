@@ -90,7 +90,9 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
         let anchor = event.anchor_id();
         let has_other_type = event.tag().is_some_and(|tag| !tag.is_yaml_core_schema_tag("null"));
         let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, ..)) && !has_other_type;
-        let tag = CONVERTING_TAGS.into_iter().find(|it| event.tag().is_some_and(|tag| tag.is_yaml_core_schema_tag(it)));
+        // `binary` and `timestamp` are not in the core schema of YAML 1.2.
+        let suffix = event.tag().and_then(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
+        let tag = CONVERTING_TAGS.into_iter().find(|it| suffix.as_deref() == Some(*it));
         let (value, end) = if let Some(target) = event.alias_id() {
             return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);
         } else if let Some((text, style)) = event.scalar() {

@@ -12,7 +12,7 @@ use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::notifications::{first_keyring, settings};
 use super::*;
-use crate::proposal::{ByOperator, ProposerKind, PutNotification, PutRolloutRules};
+use crate::proposal::{ByOperator, ProposerKind, PutNotification, PutRolloutRules, Tick};
 use crate::records::{ConfigReport, ConfigStatus, RolloutRules, Synopsis};
 use crate::rows::RowKey;
 
@@ -142,6 +142,13 @@ fn any_log_preserves_the_invariants() {
     });
     if let Err(error) = result {
         panic!("{error}");
+    }
+    // Random logs rarely let a node fail and return.
+    let (mut checked, register) = (CheckedLog::default(), rollout_prefix(false).swap_remove(0).proposal);
+    let tick = Proposal::from(Tick { ttl_ms: 10, renewals: Vec::new() });
+    for (ms, proposal) in [(0, register.clone()), (0, tick.clone()), (60_000, tick), (60_000, register)] {
+        let entry = stamped(FleetTime::from_ms(ms), None, proposal);
+        count_kind(&effective, &audited, &entry, &checked.apply(&entry));
     }
     let effective = effective.into_inner().unwrap();
     let missing: BTreeSet<_> = Proposal::NAMES.iter().copied().filter(|name| !effective.contains_key(name)).collect();

@@ -50,6 +50,7 @@ const side = (now: Partial<Rates>) => ({
   active: 2,
   losing: 0,
   examples: [],
+  example_name: null,
   memory_bytes: null,
   signals: signals({ accepted: 100, queue_share: 0, ...now }),
   before: null,
