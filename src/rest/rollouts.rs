@@ -224,8 +224,7 @@ pub struct RolloutFailure {
     /// Up to three of the agents.
     #[schema(value_type = Vec<String>)]
     pub examples: Vec<Uuid>,
-    /// The name of the first example. Omitted if that agent has no name or has been forgotten.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The name of the first example; null if that agent has no name or has been forgotten.
     pub example_name: Option<Arc<str>>,
     pub message: String,
 }
