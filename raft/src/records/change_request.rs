@@ -144,7 +144,7 @@ pub enum Ending {
     Withdrawn,
     /// Its premises have changed.
     Outdated,
-    /// Nobody has decided it in time.
+    /// The request expired without a decision.
     Expired,
 }
 

@@ -102,7 +102,7 @@ kinds! {
     RequestWithdrawn = "change_request.withdrawn",
     /// The premises of a change request have changed.
     RequestOutdated = "change_request.outdated",
-    /// Nobody has decided a change request in time.
+    /// A change request has expired without a decision.
     RequestExpired = "change_request.expired",
     /// An administrator has made a change without the approval that it needs.
     Emergency = "change_request.emergency",
