@@ -47,17 +47,18 @@ pub fn routes(files: &Files) -> BTreeSet<Route> {
     routes.extend(uses.iter().flatten().map(|it| Route::of(["secret", &it.secret, &it.component])));
     let holders: BTreeSet<_> = uses.iter().flatten().map(|it| &*it.component).collect();
     for file in files {
+        let whole_file = Route(Sha256::digest(&file.body).into());
         let is_for_collector = || check::merged(&[SourceFile { name: &file.name, body: &file.body }]).is_some();
         let root =
             synopsis::parse(&file.body).filter(|it| uses.is_some() && (bridge::is_resource(it) || is_for_collector()));
         let Some(root) = root else {
-            routes.insert(Route(Sha256::digest(&file.body).into()));
+            routes.insert(whole_file);
             continue;
         };
         let is_resource = bridge::is_resource(&root);
         walk(&root, &mut Vec::new(), &mut |path, node| {
             // A collector decodes such a key or value, so it can be any setting.
-            routes.extend(is_encoded(node).then(|| Route(Sha256::digest(&file.body).into())));
+            routes.extend(is_encoded(node).then_some(whole_file));
             let Some(value) = node.text().filter(|_| !node.is_null()) else { return };
             let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).collect();
             let setting = match &path[..] {
