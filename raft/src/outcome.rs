@@ -3,12 +3,14 @@
 //! A committed entry always has an outcome. A rejection is an outcome too, not an error. New variants must be added at
 //! the end, because outcomes are stored with idempotency keys.
 
+mod enrollment;
 mod regions;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::enrollment::EnrollmentRefusal;
 pub use self::regions::RegionRejection;
 pub use crate::fleet::approval::ApprovalRejection;
 use crate::ids::{ChangeRequestId, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
@@ -211,27 +213,8 @@ pub enum OpOutcome {
     AgentLimit,
     /// The record would exceed its size limit.
     TooLarge,
-    /// The agent was rejected because of its enrollment token.
+    /// The agent was rejected because of its enrollment token or credential.
     NotEnrolled(EnrollmentRefusal),
-}
-
-/// Why an agent was rejected because of its enrollment token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EnrollmentRefusal {
-    /// The token does not exist or was revoked.
-    Revoked,
-    /// The agent is enrolled with another token that still exists.
-    Foreign,
-    /// The token has expired for new agents.
-    Expired,
-    /// The token has enrolled as many agents as it allows.
-    Spent,
-    /// The token has reached `agents.max_per_token`.
-    TokenLimit,
-    /// The cluster has reached its limit of agents.
-    AgentLimit,
-    /// The labels of the token would move or alter a known agent of a group that demands approval.
-    NeedsApproval,
 }
 
 /// Why an entry was rejected. Each reason maps to one stable error code of the REST API.
@@ -485,4 +468,10 @@ pub enum Rejection {
     /// The proposal breaks a rule of approval.
     #[error(transparent)]
     Approval(#[from] ApprovalRejection),
+    /// The agent may not have the credential.
+    #[error(transparent)]
+    NotEnrolled(#[from] EnrollmentRefusal),
+    /// The enrollment rule does not exist.
+    #[error("there is no enrollment rule {0}")]
+    UnknownEnrollmentRule(Arc<str>),
 }

@@ -22,6 +22,7 @@ pub use crate::fleet::backups::note_snapshot::SnapshotStep;
 pub use crate::fleet::changes::{
     Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
 };
+pub use crate::fleet::credentials::issue_credential::EnrollmentGrant;
 pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
 pub use crate::fleet::groups::move_overlays::EndedPart;
@@ -235,6 +236,12 @@ proposals! {
     NoteLosses(NoteLosses) in notifications::note_losses,
     RequestChange(Box<RequestChange>) in approval::request_change,
     DecideRequest(DecideRequest) in approval::decide_request,
+    IssueCredential(Box<IssueCredential>) in credentials::issue_credential,
+    RevokeAgents(RevokeAgents) in credentials::revoke_agents,
+    ResetCredential(ResetCredential) in credentials::reset_credential,
+    PutEnrollmentRule(Box<PutEnrollmentRule>) in credentials::put_enrollment_rule,
+    DeleteEnrollmentRule(DeleteEnrollmentRule) in credentials::delete_enrollment_rule,
+    PutAuthority(PutAuthority) in credentials::put_authority,
 }
 
 impl Proposal {

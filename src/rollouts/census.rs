@@ -5,11 +5,12 @@
 //! are *guests*. All guests with the same token count as one agent toward a gate. Otherwise three fake agents could take
 //! a working release away from the whole group.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::limits::{FAILED_STEP, FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
-use ampora_raft::fleet::{Basis, Fleet};
+use ampora_raft::fleet::{Account, Basis, Fleet};
 use ampora_raft::ids::{InstanceUid, RolloutId};
 use ampora_raft::records::{AgentRecord, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure, Trial};
 use ampora_time::FleetTime;
@@ -81,7 +82,8 @@ pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bo
 impl<'a> Censuses<'a> {
     /// Starts a census at this fleet time.
     pub fn new(fleet: &'a Fleet, now: FleetTime) -> Self {
-        let by_rollout = fleet.open_rollouts().map(|open| (open.id, Census::new(fleet, open))).collect();
+        let accounts = LazyCell::new(|| fleet.accounts().collect::<Vec<_>>());
+        let by_rollout = fleet.open_rollouts().map(|open| (open.id, Census::new(fleet, open, &accounts))).collect();
         Self { fleet, now, by_rollout }
     }
 
@@ -112,9 +114,9 @@ impl<'a> Censuses<'a> {
 }
 
 impl Census {
-    fn new(fleet: &Fleet, rollout: &Arc<Rollout>) -> Self {
+    fn new(fleet: &Fleet, rollout: &Arc<Rollout>, accounts: &[Account<'_>]) -> Self {
         let has_dedicated_token = fleet.group(&rollout.group).is_some_and(|group| {
-            fleet.enrollment_tokens(None).any(|token| group.selector.matches_by_server_labels(&token.labels))
+            accounts.iter().any(|account| group.selector.matches_by_server_labels(account.labels))
         });
         Self {
             rollout: Arc::clone(rollout),
@@ -207,11 +209,10 @@ impl Census {
         self.unchanged.present() > 0 && self.waiting.present() == 0 && reached.members() == reached[Standing::Absent]
     }
 
-    /// Returns the enrollment token of an agent if the agent is a guest.
+    /// Returns the enrollment token or rule of an agent if the agent is a guest.
     fn guest_token<'a>(&self, fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<str>> {
         let group = self.has_dedicated_token.then(|| fleet.group(&self.rollout.group))??;
-        let enrollment = fleet.enrollment(agent.uid)?;
-        group.selector.depends_on_reports(&agent.server_labels).then_some(&enrollment.token)
+        fleet.account_of(agent.uid).filter(|_| group.selector.depends_on_reports(&agent.server_labels))
     }
 
     /// Counts the standing of a guest that speaks against the release, and returns the standing that replaces it.

@@ -214,12 +214,28 @@ pub const ENROLLMENT_TOKENS_MAX: usize = 10_000;
 /// The highest number of uses of an enrollment token.
 pub const TOKEN_USES_MAX: u32 = 1_000_000;
 
-/// The maximum number of enrollments. It allows four per agent in a fleet of 250 000, because the enrollments of
-/// removed agents are retained.
+/// The maximum number of enrollments, and of credentials. It allows four per agent in a fleet of 250 000, because
+/// the enrollments of removed agents are retained.
 pub const ENROLLMENTS_MAX: usize = 1_000_000;
 
-/// The maximum number of enrollments that are retained for removed agents whose token has no use limit.
+/// The maximum number of enrollments that are retained for removed agents whose token has no use limit, and of
+/// credentials of removed agents.
 pub const VACANT_ENROLLMENTS_MAX: usize = 250_000;
+
+/// The maximum number of agents that one `RevokeAgents` entry revokes. Each changes up to two rows.
+pub const REVOCATIONS_STEP: usize = 128;
+
+/// The maximum number of enrollment rules.
+pub const ENROLLMENT_RULES_MAX: usize = 1_000;
+
+/// The maximum size of an enrollment rule with its certificates or keys.
+pub const ENROLLMENT_RULE_BYTES_MAX: usize = 32 * 1024;
+
+/// The maximum number of certificate authorities that are trusted at once.
+pub const AUTHORITIES_MAX: usize = 16;
+
+/// The maximum size of an authority's certificate and key.
+pub const AUTHORITY_BYTES_MAX: usize = 16 * 1024;
 
 /// The maximum number of tokens and enrollments that one `SweepTokens` entry removes.
 pub const SWEEP_STEP: usize = 128;

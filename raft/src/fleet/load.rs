@@ -74,6 +74,7 @@ impl Fleet {
             derived.idempotency_order.insert_cow((row.index, Arc::clone(key)));
         }
         self.index_enrollments();
+        self.index_credentials();
     }
 
     fn check_agents(&self) -> Result<(), LoadError> {

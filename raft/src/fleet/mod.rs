@@ -23,6 +23,7 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod configurations;
 mod context;
+pub(crate) mod credentials;
 mod diff;
 mod digest;
 pub(crate) mod dispatches;
@@ -52,6 +53,7 @@ pub use agents::search::{Search, SearchStep};
 use ampora_time::DeadlineTime;
 pub use backups::restore::{RESTORE_OFFSET, Restore};
 pub(crate) use context::Context;
+pub use credentials::accounts::Account;
 pub use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
 pub use groups::releases::check_variables_size;
@@ -124,6 +126,10 @@ struct Derived {
     vacant_count: Lookup<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
+    /// The credentials without a record that may be dropped to make room, oldest first.
+    absent_credentials: Index<(u64, InstanceUid)>,
+    /// See `Fleet::credentialed_count`. Tokens without such agents are omitted.
+    credentialed_count: Lookup<Arc<str>, u32>,
     /// The open rollout of each group. Groups without one are omitted.
     open_rollouts: Lookup<Arc<str>, RolloutId>,
 }

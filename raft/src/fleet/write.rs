@@ -24,6 +24,7 @@ impl Fleet {
     pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, record: AgentRecord) {
         if self.agents.get(&record.uid).is_none() {
             self.mark_occupied(record.uid);
+            self.note_presence(record.uid, true);
         }
         let old = self.agents.get(&record.uid);
         self.derived.index_agent(old.map(|old| &**old), Some(&record));
@@ -34,6 +35,9 @@ impl Fleet {
         let old = self.agents.remove(cx, &uid);
         self.derived.index_agent(old.as_deref(), None);
         self.vacate_enrollment(cx, uid);
+        if old.is_some() {
+            self.note_presence(uid, false);
+        }
     }
 
     pub(super) fn put_configuration(&mut self, cx: &mut Context<'_>, value: Configuration) {

@@ -18,6 +18,10 @@ pub struct EnrollmentToken {
     pub hash: [u8; 32],
     /// How many agents can enroll; `None` for any number.
     pub uses: Option<u32>,
+    /// Whether the token can only be exchanged for credentials, and opens no connection itself.
+    pub exchange_only: bool,
+    /// The number of uses that agents with a credential of their own have taken.
+    pub exchanges: u32,
     /// Deadline time after which no new agents can enroll; `None` for never.
     pub expires_at: Option<DeadlineTime>,
     /// The same deadline as wall time, for display.

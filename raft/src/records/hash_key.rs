@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::EnrollmentRule;
 use crate::ids::{BodyHash, ConfigHash, InstanceUid};
 
 /// A random key of the cluster. Without it, a reader of a redacted text cannot test guesses of the hidden parts against
@@ -30,6 +31,17 @@ impl HashKey {
     pub fn telemetry_code(&self, agent: InstanceUid, enrollment: &str) -> [u8; 32] {
         let key = Self(Sha256::new().chain_update(self.0).chain_update("telemetry").finalize().into());
         key.keyed(Sha256::new().chain_update(agent.as_bytes()).chain_update(enrollment).finalize().into())
+    }
+
+    /// Returns the uid of the agent that an enrollment rule knows by `name`. Nobody can predict it and take it first.
+    pub fn attested_uid(&self, rule: &EnrollmentRule, name: &str) -> InstanceUid {
+        let key = Self(Sha256::new().chain_update(self.0).chain_update("uids").finalize().into());
+        let parts = [&*rule.name, rule.team().map_or("", |team| team), name];
+        let digest = parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(Sha256::digest(part)));
+        let bytes = key.keyed(digest.finalize().into()).first_chunk().copied().unwrap_or_default();
+        // Some clients accept only version 7.
+        let marked = uuid::Builder::from_bytes(bytes).with_variant(uuid::Variant::RFC4122);
+        marked.with_version(uuid::Version::SortRand).into_uuid()
     }
 
     /// Returns the key for the hashes of offers that depend on labels. No hash that is shown is made with it alone.

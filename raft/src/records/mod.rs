@@ -5,16 +5,19 @@
 
 mod agent;
 mod audit;
+mod authority;
 mod browser_session;
 mod bulk;
 mod change_request;
 mod cluster_head;
 mod configuration;
 mod course;
+mod credential;
 mod data_check;
 mod dispatch;
 mod downtime;
 mod enrollment;
+mod enrollment_rule;
 mod group;
 mod hash_key;
 mod health;
@@ -50,6 +53,7 @@ pub use agent::{
     ReleaseReason, Released, Session, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
+pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
@@ -58,10 +62,12 @@ pub use change_request::{
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use course::{BadHealth, Course, Failure, Trial};
+pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
 pub use data_check::{DataCheck, ExpectedDrop};
 pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken};
+pub use enrollment_rule::{Attestation, EnrollmentRule};
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::Health;

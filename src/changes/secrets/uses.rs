@@ -121,9 +121,9 @@ fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<
         return Some(format!("opamp.auth is open, so any program that connects can get the secret {first}"));
     }
     let is_unverified = |selector: &Selector| {
-        let mut tokens = fleet.enrollment_tokens(None).filter(|token| group.admits(token.team())).peekable();
-        let has_none = tokens.peek().is_none();
-        has_none && selector.depends_on_reports(&[]) || tokens.any(|token| selector.depends_on_reports(&token.labels))
+        let mut accounts = fleet.accounts().filter(|account| group.admits(account.team())).peekable();
+        let has_none = accounts.peek().is_none();
+        has_none && selector.depends_on_reports(&[]) || accounts.any(|it| selector.depends_on_reports(it.labels))
     };
     let parts = release.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
     let of_part = || parts.flat_map(|part| &part.source.secrets).find_map(|(name, value)| value.map(|_| name));

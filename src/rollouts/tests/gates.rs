@@ -1,8 +1,10 @@
 //! The limits of the gates, and the agents that count toward them.
 
 use ampora_raft::outcome::OpOutcome;
-use ampora_raft::proposal::{CreateEnrollmentToken, PutRolloutRules, SessionOp};
-use ampora_raft::records::{EnrollmentToken, RolloutRules};
+use ampora_raft::proposal::{
+    CreateEnrollmentToken, DeleteEnrollmentToken, EnrollmentGrant, IssueCredential, PutRolloutRules, SessionOp,
+};
+use ampora_raft::records::{EnrollmentToken, Proof, RolloutRules};
 use ampora_time::WallTime;
 
 use super::*;
@@ -109,6 +111,8 @@ pub(super) fn with_tokens(labels: &[(&str, &str)]) -> World {
             hash: [number; 32],
             uses: None,
             expires_at: None,
+            exchange_only: false,
+            exchanges: 0,
             expires_at_wall: None,
             labels: labels.collect(),
             created_at: WallTime::ZERO,
@@ -130,7 +134,7 @@ fn enrolled(labels: &[(&str, &str)], selector: &str) -> World {
 pub(super) fn enroll(world: &mut World, count: usize, token: &str) -> std::ops::Range<usize> {
     let agents = world.create(count, Kind::Supervisor, "env=prod");
     for index in agents.clone() {
-        let enroll = SessionOp::Enroll { uid: world.agents[index].uid, token: token.into(), per_token_max: None };
+        let enroll = SessionOp::Enroll { uid: world.agents[index].uid, principal: token.into(), per_token_max: None };
         assert_eq!(world.batch(vec![enroll]), [OpOutcome::Done]);
     }
     world.connect(agents.clone());
@@ -148,6 +152,21 @@ fn the_guests_of_one_token_have_one_vote() {
     let guest = enroll(&mut world, 1, "third");
     world.spoil_on(guest, 2, Flaw::Rejected);
     assert!(is_stopped_by(world, 1), "two tokens and one member");
+}
+
+#[test]
+fn guests_keep_their_one_vote_with_credentials_that_outlive_their_tokens() {
+    let mut world = enrolled(&[("env", "prod")], "env=prod");
+    let guests = enroll(&mut world, 20, "other");
+    for index in 0..guests.end {
+        let token = if guests.contains(&index) { "other" } else { "own" };
+        let (agent, grant) = (world.agents[index].uid, Some(EnrollmentGrant::Token(token.into())));
+        let issue = IssueCredential { agent, proof: Proof::Secret([1; 32]), certificate: None, grant, presented: None };
+        world.commit(issue).check().unwrap();
+    }
+    world.commit(DeleteEnrollmentToken { id: "own".into() }).check().unwrap();
+    world.spoil_on(guests, 2, Flaw::Rejected);
+    assert!(!is_stopped_by(world.clone(), 1) && is_stopped_by(world, 2));
 }
 
 #[test]

@@ -8,6 +8,7 @@
 
 mod approval;
 mod backup;
+mod credentials;
 mod history;
 mod last_backup;
 mod log;

@@ -114,6 +114,8 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
         hash: [6; 32],
         uses: Some(300),
         expires_at: Some(DeadlineTime::from_ms(3)),
+        exchange_only: false,
+        exchanges: 0,
         expires_at_wall: Some(WallTime::from_ms(4)),
         labels: vec![("env".into(), "prod".into())],
         created_at: WallTime::from_ms(5),
@@ -233,6 +235,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::approval::proposals());
     samples.extend(access::tokens());
     samples.extend(super::people::proposals());
+    samples.extend(super::credentials::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

@@ -255,6 +255,7 @@ fn rows() -> Vec<Row> {
     rows.extend(cluster::rows());
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(super::approval::rows());
+    rows.extend(super::credentials::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -342,6 +343,9 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Outbox,
         RowKey::AnnouncedLoss("".into()),
         RowKey::ChangeRequest(ChangeRequestId(267)),
+        RowKey::Credential(uid(9)),
+        RowKey::EnrollmentRule("pods".into()),
+        RowKey::Authority(300),
     ];
     let mut names = Vec::new();
     for key in keys {

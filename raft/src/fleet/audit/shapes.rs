@@ -7,8 +7,9 @@ use std::sync::Arc;
 use super::Json;
 use crate::fleet::serializer::serialize;
 use crate::records::{
-    Action, Approval, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding,
-    Selection, StageScope, StagedPlan, Target, Team, TemporaryPart, Token, Version,
+    Action, Approval, Attestation, Authority, CredentialSource, Dispatch, EnrollmentRule, EnrollmentToken, Group,
+    JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
+    TemporaryPart, Token, Version,
 };
 
 impl From<&Group> for Json {
@@ -194,10 +195,49 @@ impl From<&EnrollmentToken> for Json {
         let labels = token.labels.iter();
         let labels = labels.map(|(key, value)| Self::object([("key", Self::from(key)), ("value", Self::from(value))]));
         Self::object([
+            ("exchange_only", Self::from(token.exchange_only)),
             ("expires_at_ms", Self::or_null(token.expires_at)),
             ("labels", Self::List(labels.collect())),
             ("name", Self::from(&token.name)),
             ("uses", Self::or_null(token.uses)),
+        ])
+    }
+}
+
+impl From<&EnrollmentRule> for Json {
+    fn from(rule: &EnrollmentRule) -> Self {
+        let attestation = match &rule.attestation {
+            Attestation::Certificate { authorities, pattern } => Self::object([
+                ("authorities", Self::List(authorities.iter().map(|der| Self::hashed(der)).collect())),
+                ("pattern", Self::from(pattern)),
+            ]),
+            Attestation::Jwt { issuer, audience, claims, identity, keys } => Self::object([
+                ("audience", Self::from(audience)),
+                ("claims", Self::labels(claims)),
+                ("identity", Self::from(identity)),
+                ("issuer", Self::from(issuer)),
+                ("keys", Self::or_null(keys.as_ref().map(|keys| Self::hashed(keys.as_bytes())))),
+            ]),
+        };
+        Self::object([("accepts", attestation), ("labels", Self::labels(&rule.labels))])
+    }
+}
+
+impl From<&CredentialSource> for Json {
+    fn from(source: &CredentialSource) -> Self {
+        match source {
+            CredentialSource::Token(id) => Self::object([("token", Self::from(id))]),
+            CredentialSource::Rule(name) => Self::object([("rule", Self::from(name))]),
+        }
+    }
+}
+
+impl From<&Authority> for Json {
+    fn from(authority: &Authority) -> Self {
+        Self::object([
+            ("certificate", Self::hashed(&authority.certificate)),
+            ("expires_at_ms", Self::from(authority.expires_at)),
+            ("imported", Self::from(authority.is_imported)),
         ])
     }
 }

@@ -36,7 +36,8 @@ impl Fleet {
     /// Iterates over everything that data keys have encrypted.
     fn sealed(&self) -> impl Iterator<Item = &Sealed> {
         let of_notifications = self.notifications.values().flat_map(|notification| notification.settings.sealed());
-        self.secret_values().map(|value| &value.sealed).chain(of_notifications)
+        let of_authorities = self.authorities().flat_map(|authority| &authority.key);
+        self.secret_values().map(|value| &value.sealed).chain(of_notifications).chain(of_authorities)
     }
 
     /// Returns the encrypted keys.

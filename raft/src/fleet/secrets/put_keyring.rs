@@ -22,7 +22,7 @@ pub struct PutKeyring {
     pub replaces: Option<KeyId>,
     /// The new secrets key.
     pub key: KeyId,
-    /// The data keys, encrypted with `key`. The last one is new; of the others, those that no value needs are dropped.
+    /// The data keys, encrypted with `key`. The last one is new; of the others, those that nothing needs are dropped.
     pub data_keys: Vec<(KeyId, Sealed)>,
 }
 

@@ -49,8 +49,10 @@ audiences! {
     Team: it => Audience::Team(&it.name),
     AgentRecord: it => Audience::private(it.team()),
     ChangeRequest: it => Audience::private(it.team.as_ref()),
+    Credential: it => Audience::private(team_in(&it.labels)),
     Dispatch: it => Audience::private(it.team.as_ref()),
     Enrollment: it => Audience::private(team_in(&it.labels)),
+    EnrollmentRule: it => Audience::private(it.team()),
     EnrollmentToken: it => Audience::private(it.team()),
     Group: it => Audience::private(it.team.as_ref()),
     GroupLoss: it => Audience::private(it.team.as_ref()),
@@ -81,6 +83,7 @@ audiences! {
     Node: _ => Audience::AllTeams,
     Peer: _ => Audience::AllTeams,
 
+    Authority: _ => Audience::NoTeam,
     JoinToken: _ => Audience::NoTeam,
     Lease: _ => Audience::NoTeam,
     Person: _ => Audience::NoTeam,

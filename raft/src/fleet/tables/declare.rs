@@ -2,7 +2,7 @@
 
 /// Declares the tables from lines of the form `number field: Container<Record> as Variant(key), parts: n;`.
 ///
-/// - The number is the position in the list. It is stored, so a new table goes at the end.
+/// - The number and the position in the list are stored, so a new table goes at the end, with a higher number.
 /// - The containers are in [`super::containers`]. A container for one record has no key.
 /// - Each field of the key implements [`super::key::Key`].
 /// - `parts` is [`super::RowKind::parts_max`].
@@ -61,13 +61,11 @@ macro_rules! tables {
             }),+];
         }
 
-        $(const _: () = assert!(RowKind::ALL[$number].number == $number, "a number is the position in the list");)+
-
         impl RowKey {
             /// The kind of the row.
             pub fn kind(&self) -> &'static RowKind {
                 match self {
-                    $(Self::$variant { .. } => &RowKind::ALL[$number],)+
+                    $(Self::$variant { .. } => const { RowKind::numbered($number) },)+
                 }
             }
 
@@ -95,7 +93,7 @@ macro_rules! tables {
             /// The kind of the row.
             pub fn kind(&self) -> &'static RowKind {
                 match self {
-                    $(Self::$variant(_) => &RowKind::ALL[$number],)+
+                    $(Self::$variant(_) => const { RowKind::numbered($number) },)+
                 }
             }
         }

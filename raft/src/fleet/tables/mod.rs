@@ -107,12 +107,18 @@ declare::tables! {
     42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
     /// A change request.
     43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 200;
+    /// The credential of an agent, or its revocation.
+    60 credentials: Table<Credential> as Credential(agent: InstanceUid), parts: 1, user_data: "credentials of agents";
+    /// An enrollment rule.
+    61 enrollment_rules: Table<EnrollmentRule> as EnrollmentRule(name: Arc<str>), parts: 9, user_data: "enrollment rules";
+    /// A certificate authority.
+    62 authorities: Table<Authority> as Authority(number: u64), parts: 5, user_data: "certificate authorities";
 }
 
 /// Describes the rows of one table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowKind {
-    /// The first byte of the encoded keys, and the position in [`RowKind::ALL`].
+    /// The first byte of the encoded keys.
     pub number: u8,
     /// The name of the table.
     pub name: &'static str,
@@ -121,4 +127,16 @@ pub struct RowKind {
     /// The number of parts, of 4 KiB each, in which the store writes the largest record that the fleet allows. The
     /// store plans its batches with it, so an estimate is enough.
     pub parts_max: usize,
+}
+
+impl RowKind {
+    /// Returns the kind with this number. Used only in constants, so the compiler checks that the numbers ascend.
+    const fn numbered(number: u8) -> &'static Self {
+        let mut position = 0;
+        while Self::ALL[position].number != number {
+            assert!(Self::ALL[position].number < Self::ALL[position + 1].number, "the numbers of tables ascend");
+            position += 1;
+        }
+        &Self::ALL[position]
+    }
 }

@@ -48,6 +48,8 @@ impl Permit<'_> {
             Proposal::NoteVersionRead(it) => self.configuration(&it.configuration),
             Proposal::NoteRead(it) => self.agent(it.agent),
             Proposal::ForgetAgent(it) => self.agent(it.agent),
+            Proposal::RevokeAgents(it) => it.agents.iter().try_for_each(|uid| self.agent_or_credential(*uid)),
+            Proposal::ResetCredential(it) => self.agent_or_credential(it.agent),
             Proposal::StreamLogs(it) => self.agent(it.agent),
             Proposal::CreateDispatch(it) => match it.target {
                 Target::Agent(uid) => self.agent(uid),
@@ -101,6 +103,12 @@ impl Permit<'_> {
 
     fn agent(&self, uid: InstanceUid) -> Result<(), Rejection> {
         require(self.own.agent_record(uid).is_some(), || Rejection::UnknownAgent(uid))
+    }
+
+    /// Accepts an agent of the team, also one of which the fleet has only the credential.
+    fn agent_or_credential(&self, uid: InstanceUid) -> Result<(), Rejection> {
+        let is_absent = self.whole.agent_record(uid).is_none() && self.own.credentials.get(&uid).is_some();
+        if is_absent { Ok(()) } else { self.agent(uid) }
     }
 
     fn group(&self, name: &Arc<str>) -> Result<(), Rejection> {

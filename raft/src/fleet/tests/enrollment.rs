@@ -13,20 +13,22 @@ use crate::proposal::{
 };
 use crate::records::{EnrollmentToken, Role, Token};
 
-const LIMITS: EnrollmentLimits = EnrollmentLimits { agents: 250_000, per_token: None };
+pub(super) const LIMITS: EnrollmentLimits = EnrollmentLimits { agents: 250_000, per_token: None };
 
-fn labels(pairs: &[(&str, &str)]) -> Vec<(Arc<str>, Arc<str>)> {
+pub(super) fn labels(pairs: &[(&str, &str)]) -> Vec<(Arc<str>, Arc<str>)> {
     let pairs = pairs.iter();
     pairs.map(|(key, value)| (Arc::from(*key), Arc::from(*value))).collect()
 }
 
-fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentToken {
+pub(super) fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentToken {
     EnrollmentToken {
         id: id.into(),
         name: "edge".into(),
         hash: [id.as_bytes()[0]; 32],
         uses,
         expires_at: expires_at_ms.map(DeadlineTime::from_ms),
+        exchange_only: false,
+        exchanges: 0,
         expires_at_wall: None,
         labels: labels(&[("env", id)]),
         created_at: WallTime::from_ms(1),
@@ -34,30 +36,30 @@ fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentT
     }
 }
 
-fn enroll(n: u64, token: &str) -> SessionOp {
-    SessionOp::Enroll { uid: uid(n), token: token.into(), per_token_max: None }
+pub(super) fn enroll(n: u64, token: &str) -> SessionOp {
+    SessionOp::Enroll { uid: uid(n), principal: token.into(), per_token_max: None }
 }
 
 impl Log {
-    fn add_enrollment_token(&mut self, token: EnrollmentToken) {
+    pub(super) fn add_enrollment_token(&mut self, token: EnrollmentToken) {
         let outcome = self.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));
         assert!(matches!(outcome, Outcome::EnrollmentToken(_)), "{outcome:?}");
     }
 
-    fn try_enroll(&mut self, n: u64, token: &str) -> OpOutcome {
+    pub(super) fn try_enroll(&mut self, n: u64, token: &str) -> OpOutcome {
         self.apply_batch(vec![enroll(n, token)]).remove(0)
     }
 
-    fn revoke(&mut self, id: &str) -> Applied {
+    pub(super) fn revoke(&mut self, id: &str) -> Applied {
         self.apply(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() }))
     }
 
-    fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
+    pub(super) fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
         self.fleet.agent_record(uid(n)).unwrap().server_labels.clone()
     }
 }
 
-fn refused(reason: EnrollmentRefusal) -> OpOutcome {
+pub(super) fn refused(reason: EnrollmentRefusal) -> OpOutcome {
     OpOutcome::NotEnrolled(reason)
 }
 
@@ -105,7 +107,7 @@ fn an_agent_is_bound_to_its_token_until_the_token_is_revoked() {
 fn enrollment_respects_the_agent_limits_of_the_cluster_and_the_token() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
-    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), token: "a".into(), per_token_max: Some(1) };
+    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), principal: "a".into(), per_token_max: Some(1) };
     assert_eq!(log.apply_batch(vec![enroll_limited(1)]), [OpOutcome::Done]);
     let second = log.apply_batch(vec![enroll_limited(2), enroll_limited(1)]);
     assert_eq!(second, [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]);
@@ -132,7 +134,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     log.add_enrollment_token(token("c", None, None));
     assert_eq!(log.try_enroll(2, "c"), refused(EnrollmentRefusal::Foreign));
-    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), token: "b".into(), per_token_max: Some(1) };
+    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), principal: "b".into(), per_token_max: Some(1) };
     let outcomes = log.apply_batch(vec![enroll_limited(4), enroll_limited(5), enroll_limited(2)]);
     let full = refused(EnrollmentRefusal::TokenLimit);
     assert_eq!(

@@ -117,7 +117,7 @@ fn op() -> impl Strategy<Value = SessionOp> {
         3 => (agent(), update()).prop_map(|(uid, update)| SessionOp::Report { uid, update: Box::new(update) }),
         1 => (agent(), agent()).prop_map(|(from, to)| SessionOp::Rename { from, to }),
         2 => (agent(), "[ef]", option::of(0..4_u32)).prop_map(|(uid, token, per_token_max)| {
-            SessionOp::Enroll { uid, token: token.into(), per_token_max }
+            SessionOp::Enroll { uid, principal: token.as_str().into(), per_token_max }
         }),
     ]
 }
@@ -278,6 +278,8 @@ fn tokens() -> impl Strategy<Value = Proposal> {
                     id: id.into(),
                     name: "edge".into(),
                     uses, expires_at: expires_at.map(DeadlineTime::from_ms),
+                    exchange_only: false,
+                    exchanges: 0,
                     expires_at_wall: None,
                     labels,
                     created_at: WallTime::from_ms(5),

@@ -7,6 +7,7 @@ mod audit;
 mod bulk;
 mod changes;
 mod cluster;
+mod credentials;
 mod deliveries;
 mod desired;
 mod digest;

@@ -86,16 +86,22 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 10] = [
+const UNCOUNTED_KINDS: [&str; 16] = [
     "ByOperator",
     "ChangeRegion",
     "DecideRequest",
+    "DeleteEnrollmentRule",
     "DeleteTeam",
+    "IssueCredential",
     "NextFeature",
     "NoteBackup",
     "NoteSilence",
+    "PutAuthority",
+    "PutEnrollmentRule",
     "PutTeam",
     "RequestChange",
+    "ResetCredential",
+    "RevokeAgents",
     "StreamLogs",
 ];
 

@@ -30,7 +30,7 @@ impl Command for CreateEnrollmentToken {
     type Output = Arc<EnrollmentToken>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<EnrollmentToken>, Rejection> {
-        let mut token = EnrollmentToken { created_by: Arc::clone(cx.actor), ..self.token.clone() };
+        let mut token = EnrollmentToken { created_by: Arc::clone(cx.actor), exchanges: 0, ..self.token.clone() };
         if let Some(team) = fleet.owner_of_new(cx, token.team())? {
             token.labels.retain(|(key, _)| **key != *TEAM_LABEL);
             token.labels.push((TEAM_LABEL.into(), team));

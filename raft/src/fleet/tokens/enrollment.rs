@@ -6,7 +6,7 @@
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use ampora_time::DeadlineTime;
+use ampora_time::{DeadlineTime, WallTime};
 
 use crate::effect::Effect;
 use crate::fleet::agents::node_batch::enroll::replace_token_labels;
@@ -43,8 +43,8 @@ pub enum EnrollmentCheck {
 }
 
 impl Fleet {
-    /// Checks whether an agent can use the token with this id at the time `now`.
-    pub fn check_enrollment(
+    /// Checks whether an agent without a credential can use the token with this id at the time `now`.
+    pub(in crate::fleet) fn check_enrollment(
         &self,
         agent: InstanceUid,
         token: &str,
@@ -55,17 +55,19 @@ impl Fleet {
         let Some(token) = self.enrollment_tokens.get(token) else {
             return refused(EnrollmentRefusal::Revoked);
         };
+        if token.exchange_only {
+            return refused(EnrollmentRefusal::ExchangeOnly);
+        }
         let has_record = self.agent_record(agent).is_some();
         let existing = self.enrollments.get(&agent);
         let is_same_token = existing.is_some_and(|existing| existing.token == token.id);
         if is_same_token && has_record {
             return EnrollmentCheck::Enrolled;
         }
-        let is_bound = existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
-        if is_bound && !is_same_token || self.would_change_team(agent, token) {
+        if self.live_enrollment(agent).is_some() && !is_same_token || self.would_change_team(agent, token.team()) {
             return refused(EnrollmentRefusal::Foreign);
         }
-        if self.would_need_approval(agent, token) {
+        if self.would_need_approval(agent, &token.labels) {
             return refused(EnrollmentRefusal::NeedsApproval);
         }
         if !has_record && self.agent_records_len() >= limits.agents as usize {
@@ -79,12 +81,8 @@ impl Fleet {
         if is_same_token {
             return EnrollmentCheck::Eligible;
         }
-        if token.expires_at.is_some_and(|at| at <= now) {
-            return refused(EnrollmentRefusal::Expired);
-        }
-        let used = self.enrolled_agent_count(&token.id);
-        if token.uses.is_some_and(|uses| used >= uses) {
-            return refused(EnrollmentRefusal::Spent);
+        if let Err(refusal) = self.check_use(token, now) {
+            return refused(refusal);
         }
         if is_full {
             return refused(EnrollmentRefusal::TokenLimit);
@@ -95,32 +93,51 @@ impl Fleet {
         EnrollmentCheck::Eligible
     }
 
+    /// Checks that a token takes another agent at the time `now`.
+    ///
+    /// # Errors
+    /// Fails if the token has expired or is spent.
+    pub fn check_use(&self, token: &EnrollmentToken, now: DeadlineTime) -> Result<(), EnrollmentRefusal> {
+        if token.expires_at.is_some_and(|at| at <= now) {
+            return Err(EnrollmentRefusal::Expired);
+        }
+        let is_spent = token.uses.is_some_and(|uses| self.used_count(token) >= uses);
+        if is_spent { Err(EnrollmentRefusal::Spent) } else { Ok(()) }
+    }
+
+    /// The number of uses that agents have taken of a token, by enrolling with it or by exchanging it.
+    pub fn used_count(&self, token: &EnrollmentToken) -> u32 {
+        self.enrolled_agent_count(&token.id).saturating_add(token.exchanges)
+    }
+
     /// Returns `true` if enrolling would move a known agent into or out of a team. A team could otherwise take any agent
     /// without a valid token, and read its reports, by claiming its uid.
-    fn would_change_team(&self, uid: InstanceUid, token: &EnrollmentToken) -> bool {
+    pub(in crate::fleet) fn would_change_team(&self, uid: InstanceUid, team: Option<&Arc<str>>) -> bool {
         self.agent(uid).is_some_and(|agent| {
-            let of_old_token = self.enrollments.get(&uid).and_then(|old| team_in(&old.labels));
+            let of_old_token = team_in(self.granted_labels(uid));
             let kept = agent.team().filter(|team| Some(*team) != of_old_token);
-            token.team().or(kept) != agent.team()
+            team.or(kept) != agent.team()
         })
     }
 
     /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.
-    fn would_need_approval(&self, uid: InstanceUid, token: &EnrollmentToken) -> bool {
+    pub(in crate::fleet) fn would_need_approval(&self, uid: InstanceUid, labels: &[(Arc<str>, Arc<str>)]) -> bool {
+        let granted = self.granted_labels(uid);
         self.agent(uid).is_some_and(|agent| {
+            // Each poll with a foreign certificate comes here.
+            if granted == labels && labels.iter().all(|label| agent.server_labels.contains(label)) {
+                return false;
+            }
             let mut enrolled = AgentRecord::clone(agent);
-            replace_token_labels(
-                &mut enrolled,
-                self.enrollments.get(&uid).map_or(&[], |old| &old.labels),
-                &token.labels,
-            );
+            replace_token_labels(&mut enrolled, granted, labels);
             !self.objections_to_labels(agent, &enrolled.server_labels).is_empty()
         })
     }
 
-    /// The number of agents that are enrolled with a token and were not removed. `agents.max_per_token` limits it.
+    /// The number of agents that came with a token and were not removed. `agents.max_per_token` limits it.
     pub fn present_agent_count(&self, token: &str) -> u32 {
-        self.enrolled_agent_count(token).saturating_sub(self.vacant_count(token))
+        let sharing = self.enrolled_agent_count(token).saturating_sub(self.vacant_count(token));
+        sharing.saturating_add(self.credentialed_count(token))
     }
 
     /// Returns the enrollment token whose secret has this SHA-256.
@@ -146,12 +163,38 @@ impl Fleet {
         self.enrollments.get(&agent)
     }
 
-    /// Returns the labels that an agent has from its enrollment token. Operators cannot change them while that token
-    /// exists.
+    /// Returns the enrollment of an agent, unless its token was revoked.
+    pub fn live_enrollment(&self, agent: InstanceUid) -> Option<&Arc<Enrollment>> {
+        self.enrollments.get(&agent).filter(|enrollment| self.enrollment_tokens.get(&enrollment.token).is_some())
+    }
+
+    /// Returns the labels that an agent has from its credential or its enrollment token. Operators cannot change them
+    /// while that exists.
     pub fn token_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
-        let binding = self.enrollments.get(&agent);
-        let binding = binding.filter(|binding| self.enrollment_tokens.get(&binding.token).is_some());
-        binding.map_or(&[][..], |binding| &binding.labels)
+        match self.credential(agent) {
+            Some(credential) if self.is_backed(credential) => &credential.labels,
+            Some(_) => &[],
+            None => self.live_enrollment(agent).map_or(&[][..], |enrollment| &enrollment.labels),
+        }
+    }
+
+    /// Like [`Self::token_labels`], but also for a token or credential that has ended.
+    pub(in crate::fleet) fn granted_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
+        let of_credential = self.credentials.get(&agent).map(|credential| &credential.labels);
+        of_credential.or_else(|| Some(&self.enrollments.get(&agent)?.labels)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Stores a placeholder enrollment, which records the labels that came from a token or credential that has ended.
+    pub(in crate::fleet) fn remember_labels(
+        &mut self,
+        cx: &mut Context<'_>,
+        agent: InstanceUid,
+        labels: &[(Arc<str>, Arc<str>)],
+        enrolled_at: WallTime,
+    ) {
+        if self.agent_record(agent).is_some() && !labels.is_empty() {
+            self.put_enrollment(cx, Enrollment { agent, token: NO_TOKEN.into(), labels: labels.to_vec(), enrolled_at });
+        }
     }
 
     /// The number of enrollments of a token. Includes agents that were removed.
@@ -205,12 +248,8 @@ impl Fleet {
             if cx.rows_left() == 0 || self.is_unmanaged(agent) && !self.evict_agent(cx, agent) {
                 return;
             }
-            let binding = self.take_enrollment(cx, agent);
-            // A placeholder enrollment records which labels came from the revoked token.
-            let keeps_labels = self.agent_record(agent).is_some();
-            if let Some(binding) = binding.filter(|binding| keeps_labels && !binding.labels.is_empty()) {
-                let binding = Enrollment { token: NO_TOKEN.into(), ..Arc::unwrap_or_clone(binding) };
-                self.put_enrollment(cx, binding);
+            if let Some(binding) = self.take_enrollment(cx, agent) {
+                self.remember_labels(cx, agent, &binding.labels, binding.enrolled_at);
             }
         }
     }

@@ -5,7 +5,7 @@ use ampora_raft::proposal::{CreateEnrollmentToken, CreateToken, DeleteEnrollment
 use super::*;
 
 pub(super) fn tokens() -> Vec<Proposal> {
-    let enroll = |per_token_max| SessionOp::Enroll { uid: uid(1), token: "id".into(), per_token_max };
+    let enroll = |per_token_max| SessionOp::Enroll { uid: uid(1), principal: "id".into(), per_token_max };
     vec![
         Proposal::CreateToken(CreateToken { token: token(Role::Operator) }),
         Proposal::DeleteToken(DeleteToken { id: "id".into() }),

@@ -10,8 +10,6 @@ mod release;
 mod rename;
 mod report;
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::Fleet;
@@ -22,7 +20,7 @@ use crate::ids::{Epoch, Fence, InstanceUid, NodeId};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{OpOutcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AgentRecord, AgentUpdate, ReleaseReason, Transport};
+use crate::records::{AgentRecord, AgentUpdate, Principal, ReleaseReason, Transport};
 
 /// Claims, releases and reports of one node, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,12 +81,13 @@ pub enum SessionOp {
         /// The new uid, which must be unused.
         to: InstanceUid,
     },
-    /// Enrolls an agent with an enrollment token. Creates the record of a new agent.
+    /// Enrolls an agent with an enrollment token, or records that it uses its credential. Creates the record of a
+    /// new agent.
     Enroll {
         /// The agent.
         uid: InstanceUid,
-        /// The id of the token.
-        token: Arc<str>,
+        /// The party as which the connection has authenticated.
+        principal: Principal,
         /// The limit of agents per token (`agents.max_per_token`). Further agents are rejected.
         per_token_max: Option<u32>,
     },
@@ -134,7 +133,9 @@ impl Command for NodeBatch {
                 }
                 SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
                 SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to),
-                SessionOp::Enroll { uid, token, per_token_max } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
+                SessionOp::Enroll { uid, principal, per_token_max } => {
+                    fleet.enroll(cx, owner, *uid, principal, *per_token_max)
+                }
             });
         }
         Ok(outcomes)
@@ -162,6 +163,7 @@ fn min_rows(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
         SessionOp::Rename { .. } => rename::RENAME_ROWS,
-        SessionOp::Enroll { .. } => enroll::ENROLL_ROWS,
+        SessionOp::Enroll { principal: Principal::Token(_), .. } => enroll::ENROLL_ROWS,
+        SessionOp::Enroll { principal: Principal::Agent(_), .. } => enroll::CREDENTIAL_ROWS,
     }
 }

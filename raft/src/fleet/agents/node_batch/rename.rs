@@ -32,7 +32,9 @@ impl Fleet {
         let Some(agent) = self.agents.get(&from) else {
             return OpOutcome::NotOwner;
         };
-        if !owner.owns(agent) || self.agents.get(&to).is_some() {
+        // A credential is bound to its uid.
+        let has_credential = [from, to].iter().any(|uid| self.credentials.get(uid).is_some());
+        if !owner.owns(agent) || self.agents.get(&to).is_some() || has_credential {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();

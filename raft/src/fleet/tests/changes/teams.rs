@@ -39,6 +39,8 @@ fn enrollment_token(id: &str) -> Proposal {
         hash: [id.as_bytes()[0]; 32],
         uses: None,
         expires_at: None,
+        exchange_only: false,
+        exchanges: 0,
         expires_at_wall: None,
         labels: Vec::new(),
         created_at: WallTime::ZERO,
@@ -191,7 +193,7 @@ fn no_way_back_crosses_teams() {
 fn a_token_gives_its_team_to_new_agents_and_takes_no_known_agent() {
     let mut log = Log::with_teams();
     log.as_team("pay", enrollment_token("e")).unwrap();
-    let enroll = |n| SessionOp::Enroll { uid: uid(n), token: "e".into(), per_token_max: None };
+    let enroll = |n| SessionOp::Enroll { uid: uid(n), principal: "e".into(), per_token_max: None };
     let foreign = OpOutcome::NotEnrolled(EnrollmentRefusal::Foreign);
     let outcomes = log.apply_batch([9, 1, 2, 3].map(enroll).into());
     assert_eq!(outcomes, [OpOutcome::Done, OpOutcome::Done, foreign.clone(), foreign]);

@@ -1,0 +1,127 @@
+//! Credentials that belong to one agent, the rules that admit agents, and the authorities that sign their certificates.
+//!
+//! A credential takes the place of the agent's enrollment. It is *absent* while the fleet has no record of its agent.
+//! See `docs/adr/2026-12-27-credentials.md`.
+
+pub(super) mod accounts;
+mod check;
+pub(crate) mod delete_enrollment_rule;
+pub(crate) mod issue_credential;
+pub(crate) mod put_authority;
+pub(crate) mod put_enrollment_rule;
+pub(crate) mod reset_credential;
+pub(crate) mod revoke_agents;
+
+use std::sync::Arc;
+
+use super::context::Context;
+use super::limits::VACANT_ENROLLMENTS_MAX;
+use super::{Derived, Fleet, first};
+use crate::effect::Effect;
+use crate::ids::InstanceUid;
+use crate::records::{Authority, Credential, CredentialSource, EnrollmentRule, Proof};
+
+impl Fleet {
+    /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
+    pub fn credential(&self, agent: InstanceUid) -> Option<&Arc<Credential>> {
+        self.credentials.follow(&agent)
+    }
+
+    /// Iterates over the credentials, sorted by uid.
+    pub fn credentials(&self) -> impl Iterator<Item = &Arc<Credential>> {
+        self.credentials.values()
+    }
+
+    /// Returns an enrollment rule.
+    pub fn enrollment_rule(&self, name: &str) -> Option<&Arc<EnrollmentRule>> {
+        self.enrollment_rules.get(name)
+    }
+
+    /// Iterates over the enrollment rules, sorted by name and starting after the name `after`.
+    pub fn enrollment_rules(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<EnrollmentRule>> + use<'_> {
+        self.enrollment_rules.after(after.map(Arc::from))
+    }
+
+    /// Iterates over the trusted authorities, newest first. The first one signs.
+    pub fn authorities(&self) -> impl Iterator<Item = &Arc<Authority>> {
+        self.authorities.values().rev()
+    }
+
+    /// Returns the number of agents that have a record and a valid credential from the token with this id.
+    pub(super) fn credentialed_count(&self, token: &str) -> u32 {
+        self.derived.credentialed_count.get(token).map_or(0, |count| *count)
+    }
+
+    /// Stores a credential. A new one displaces the oldest absent one if there are too many of those.
+    pub(super) fn put_credential(&mut self, cx: &mut Context<'_>, credential: Credential) {
+        match self.take_credential(cx, credential.agent) {
+            Some(old) if old.proofs().any(|proof| credential.proofs().all(|kept| kept != proof)) => {
+                cx.effect(Effect::TokensChanged);
+            }
+            Some(_) => {}
+            None => {
+                let is_full = self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX;
+                if let Some((_, oldest)) = first(&self.derived.absent_credentials).filter(|_| is_full) {
+                    self.take_credential(cx, oldest);
+                }
+            }
+        }
+        self.derived.index_credential(&credential, self.agents.get(&credential.agent).is_some());
+        self.credentials.put(cx, credential.agent, credential);
+    }
+
+    fn take_credential(&mut self, cx: &mut Context<'_>, agent: InstanceUid) -> Option<Arc<Credential>> {
+        let credential = self.credentials.remove(cx, &agent)?;
+        self.derived.unindex_credential(&credential, self.agents.get(&agent).is_some());
+        Some(credential)
+    }
+
+    /// Updates the indices after the record of an agent was created or removed.
+    pub(super) fn note_presence(&mut self, agent: InstanceUid, has_record: bool) {
+        if let Some(credential) = self.credentials.get(&agent) {
+            self.derived.unindex_credential(credential, !has_record);
+            self.derived.index_credential(credential, has_record);
+        }
+    }
+
+    /// Builds the indices of credentials after the rows were loaded.
+    pub(super) fn index_credentials(&mut self) {
+        for credential in self.credentials.values() {
+            self.derived.index_credential(credential, self.agents.get(&credential.agent).is_some());
+        }
+    }
+}
+
+impl Derived {
+    fn index_credential(&mut self, credential: &Credential, has_record: bool) {
+        if has_record {
+            self.count_credential(credential, 1);
+        } else if credential.revoked_at.is_none() || !can_return(credential) {
+            self.absent_credentials.insert_cow((credential.granted, credential.agent));
+        }
+    }
+
+    fn unindex_credential(&mut self, credential: &Credential, has_record: bool) {
+        if has_record {
+            self.count_credential(credential, -1);
+        } else {
+            self.absent_credentials.remove_cow(&(credential.granted, credential.agent));
+        }
+    }
+
+    fn count_credential(&mut self, credential: &Credential, change: i32) {
+        let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) else {
+            return;
+        };
+        match self.credentialed_count.get(token).map_or(0, |count| *count).saturating_add_signed(change) {
+            0 => drop(self.credentialed_count.remove_cow(token)),
+            count => drop(self.credentialed_count.insert_cow(Arc::clone(token), count)),
+        }
+    }
+}
+
+/// Returns `true` if the host could use the uid again once the fleet has lost the credential.
+fn can_return(credential: &Credential) -> bool {
+    matches!(credential.source, CredentialSource::Rule(_))
+        || credential.proofs().any(|proof| matches!(proof, Proof::Token(_)))
+}

@@ -1,0 +1,45 @@
+//! `ResetCredential`: removes the credential of an agent, revoked or not, so that its uid can enroll again.
+
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::ids::InstanceUid;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::team_in;
+
+/// Removes the credential of an agent. Its secret or key never works again without a new enrollment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetCredential {
+    /// The agent, which must have a record or a credential.
+    pub agent: InstanceUid,
+}
+
+impl Command for ResetCredential {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let agent = self.agent;
+        let record = fleet.agent_record(agent).cloned();
+        let Some(credential) = fleet.take_credential(cx, agent) else {
+            return record.map(drop).ok_or(Rejection::UnknownAgent(agent));
+        };
+        let team = record.as_ref().map_or_else(|| team_in(&credential.labels), |record| record.team());
+        let before = Json::object([
+            ("revoked", Json::from(credential.revoked_at.is_some())),
+            ("source", Json::from(&credential.source)),
+        ]);
+        cx.audit_in(team, "agent.reset_credential", &agent, before, Json::Null);
+        if fleet.enrollment(agent).is_none() {
+            fleet.remember_labels(cx, agent, &credential.labels, credential.issued_at);
+        }
+        cx.effect(Effect::TokensChanged);
+        cx.effect(Effect::AgentChanged { uid: agent, may_change_desired: false });
+        Ok(())
+    }
+}
