@@ -45,9 +45,38 @@ pub(crate) struct Metadata {
     pub(crate) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
+/// The public keys of an issuer, which it publishes as a JWK set.
+#[derive(Debug, Deserialize)]
+#[serde(from = "JwkSet")]
+pub struct KeySet(Vec<Key>);
+
 #[derive(Deserialize)]
-struct KeySet {
+struct JwkSet {
     keys: Vec<Value>,
+}
+
+impl From<JwkSet> for KeySet {
+    fn from(set: JwkSet) -> Self {
+        Self(set.keys.into_iter().filter_map(Key::parse).take(KEYS_MAX).collect())
+    }
+}
+
+impl KeySet {
+    /// Parses a JWK set that an administrator has supplied. Returns `None` unless it has a key for signatures.
+    pub fn parse(json: &str) -> Option<Self> {
+        serde_json::from_str(json).ok().filter(|set: &Self| !set.0.is_empty())
+    }
+
+    /// Like [`Issuers::verify`], for an issuer that has these keys and that the node cannot call.
+    ///
+    /// # Errors
+    /// Fails if the JWT is not valid.
+    pub fn verify(&self, jwt: &Jwt<'_>, issuer: &str, audiences: &[&str], now: WallTime) -> Result<Claims, OidcError> {
+        if jwt.alleged_issuer() != issuer {
+            return Err(Refusal::untrusted(jwt).into());
+        }
+        check_claims(jwt.signed_claims(&self.0)?, audiences, now)
+    }
 }
 
 /// The documents of an issuer at one time.
@@ -116,16 +145,7 @@ impl Issuers {
             }
             checked => checked?,
         };
-        if !audiences.iter().any(|audience| claims.has("aud", audience)) {
-            let audience = claims.get("aud").ok_or(Refusal::Claim("aud"))?;
-            let audience = audience.as_str().map_or_else(|| audience.to_string(), str::to_owned);
-            return Err(Refusal::Audience(quoted(&audience)).into());
-        }
-        if claims.subject().is_empty() {
-            return Err(Refusal::Claim("sub").into());
-        }
-        claims.check_time(now.wall_time)?;
-        Ok(claims)
+        check_claims(claims, audiences, now.wall_time)
     }
 
     /// Returns the documents of an issuer, from the cache if they are fresh or the issuer does not answer.
@@ -164,8 +184,7 @@ impl Issuers {
             let own_name = quoted(&metadata.issuer);
             return Err(OidcError::Unavailable(format!("the issuer calls itself {own_name}, not {issuer:?}")));
         }
-        let set: KeySet = self.fetcher.get(&metadata.jwks_uri).await?;
-        let keys = set.keys.into_iter().filter_map(Key::parse).take(KEYS_MAX).collect();
+        let KeySet(keys) = self.fetcher.get(&metadata.jwks_uri).await?;
         Ok(Arc::new(Published { metadata, keys, fetched_at: now }))
     }
 
@@ -177,6 +196,20 @@ impl Issuers {
         }
         Arc::clone(by_url.entry(issuer.to_owned()).or_default())
     }
+}
+
+/// Checks the audience, the subject and the times of signed claims.
+fn check_claims(claims: Claims, audiences: &[&str], now: WallTime) -> Result<Claims, OidcError> {
+    if !audiences.iter().any(|audience| claims.has("aud", audience)) {
+        let audience = claims.get("aud").ok_or(Refusal::Claim("aud"))?;
+        let audience = audience.as_str().map_or_else(|| audience.to_string(), str::to_owned);
+        return Err(Refusal::Audience(quoted(&audience)).into());
+    }
+    if claims.subject().is_empty() {
+        return Err(Refusal::Claim("sub").into());
+    }
+    claims.check_time(now)?;
+    Ok(claims)
 }
 
 impl Cached {

@@ -16,6 +16,6 @@ mod tests;
 pub use self::claims::Claims;
 pub use self::code_flow::{Attempt, RelyingParty};
 pub use self::error::{OidcError, Refusal};
-pub use self::issuers::{Issuers, Moment};
+pub use self::issuers::{Issuers, KeySet, Moment};
 pub use self::jwt::Jwt;
 pub use self::selective::{TooWide, check_selective};
