@@ -48,14 +48,18 @@ pub mod server {
     pub const ACCEPTS_EFFECTIVE_CONFIG: u64 = 0x4;
     /// Accepts package statuses, which are summarized in the agent's record.
     pub const ACCEPTS_PACKAGES_STATUS: u64 = 0x10;
-    /// Offers connection settings: those for an agent's own telemetry.
+    /// Offers connection settings: own telemetry, the heartbeat interval and certificates.
     pub const OFFERS_CONNECTION_SETTINGS: u64 = 0x20;
+    /// Answers certificate requests.
+    pub const ACCEPTS_CONNECTION_SETTINGS_REQUEST: u64 = 0x40;
+
     /// The capabilities that this server announces: exactly those that it implements (C-077).
     pub const ANNOUNCED: u64 = ACCEPTS_STATUS
         | OFFERS_REMOTE_CONFIG
         | ACCEPTS_EFFECTIVE_CONFIG
         | ACCEPTS_PACKAGES_STATUS
-        | OFFERS_CONNECTION_SETTINGS;
+        | OFFERS_CONNECTION_SETTINGS
+        | ACCEPTS_CONNECTION_SETTINGS_REQUEST;
 }
 
 /// Names of the agent bits, starting with bit 0.
@@ -112,6 +116,6 @@ mod tests {
     /// C-076, C-077.
     #[test]
     fn only_implemented_capabilities_are_announced() {
-        assert_eq!(server::ANNOUNCED, 0x37);
+        assert_eq!(server::ANNOUNCED, 0x77);
     }
 }

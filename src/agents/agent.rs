@@ -10,10 +10,11 @@ use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
 use ampora_raft::ids::{Fence, InstanceUid, RolloutId};
-use ampora_raft::records::{Description, Transport};
+use ampora_raft::records::{Description, Principal, Transport};
 use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::connection_settings::KnownSettings;
 use super::full_states::ReservedKib;
 use super::interval::Intervals;
 use super::ownership::Ownership;
@@ -45,8 +46,10 @@ pub struct ConnectionState {
     pub is_removed: bool,
     /// The hash of the last offer and the boot time at which it was sent, until the agent reports it as applied.
     pub offered: Option<Box<([u8; 32], BootTime)>>,
-    /// The ID of the agent's latest enrollment token.
-    pub token: Option<Arc<str>>,
+    /// The party as which the agent has authenticated last.
+    pub principal: Option<Principal>,
+    /// The connection settings that the agent was offered, and that it has reported.
+    pub(crate) settings: KnownSettings,
     /// The agent's latest address.
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.
@@ -103,7 +106,7 @@ impl ConnectionState {
 
     /// Returns the party that is charged for the agent's claims and reports.
     pub fn consumer(&self) -> Consumer {
-        Consumer::of(self.token.clone(), self.client)
+        Consumer::of(self.principal.as_ref().map(Principal::account), self.client)
     }
 
     /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.
@@ -125,7 +128,8 @@ impl Agent {
                 socket: None,
                 is_removed: false,
                 offered: None,
-                token: None,
+                principal: None,
+                settings: KnownSettings::default(),
                 client: None,
                 pending_description: None,
                 retried_for: RolloutId::default(),

@@ -128,10 +128,16 @@ fn evictable_since(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) ->
     if released.reason == ReleaseReason::Drained && away_ms < DRAIN_GRACE_MS {
         return None;
     }
-    let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
+    let enrolled_with = token_of(fleet, uid);
     let token_labels = fleet.token_labels(uid);
     let has_only_token_labels = record.server_labels.iter().all(|label| token_labels.contains(label));
     (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at)
+}
+
+/// Returns the id of the token that an agent uses, or has exchanged for its credential.
+fn token_of(fleet: &Fleet, uid: InstanceUid) -> Option<&Arc<str>> {
+    let exchanged = || fleet.credential(uid)?.source.token();
+    fleet.enrollment(uid).map(|enrollment| &enrollment.token).or_else(exchanged)
 }
 
 /// Returns `true` if this node recently refused a new agent because no agent could be evicted.
@@ -159,7 +165,7 @@ pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
     }
     let view = server.consensus.view();
     if let Some(max) = server.settings.agents_per_token_max
-        && let Some(token) = view.fleet.enrollment(uid).map(|enrollment| &enrollment.token)
+        && let Some(token) = token_of(&view.fleet, uid)
         && let Some(text) = usage_warning(view.fleet.present_agent_count(token).into(), max, "agents.max_per_token")
         && reschedule_if_due(&server.capacity.next_token_warning_ms)
     {

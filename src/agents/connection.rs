@@ -9,22 +9,23 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::net::limits::Consumer;
+use ampora_credentials::CertificateRefusal;
 use ampora_opamp::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, ExportKind, MalformedExport, MessageReply,
-    Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
+    ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::records::ReleaseReason;
+use ampora_raft::records::{Principal, ReleaseReason};
 use ampora_time::BootTime;
 use bytes::Bytes;
 use http::HeaderMap;
+use rustls::pki_types::CertificateDer;
 
 use super::attached::AttachedAgents;
-use super::enrollment;
 use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
 use super::gateway::{ConnectRequest, Gateway};
@@ -33,7 +34,7 @@ use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
 use super::telemetry::credential;
 use super::wake::{SocketWakeup, Wakeup};
-use super::{identity, last_seen, telemetry, transitions};
+use super::{authentication, enrollment, identity, issuance, last_seen, revocation, telemetry, transitions};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
@@ -41,7 +42,7 @@ const AGENTS_PER_SOCKET_MAX: usize = 4096;
 /// The number of messages that a gateway may send after one wait. Their replies can then share a write.
 const MESSAGES_PER_WAIT: u8 = 16;
 
-/// Close code for a socket whose agents were all forgotten, or whose token was revoked (RFC 6455: policy violation).
+/// Close code for a socket whose agents were all forgotten or revoked, or whose token was (RFC 6455: policy violation).
 const POLICY_VIOLATION: u16 = 1008;
 
 /// The error for an agent behind a gateway whose token is not known.
@@ -66,8 +67,22 @@ impl AgentEndpoint {
 impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
-    fn authenticate(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
-        enrollment::authenticate(&self.server, client, headers)
+    fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified {
+        let fleet = &self.server.consensus.view().fleet;
+        ampora_credentials::certify(fleet, chain, self.server.clock.wall_time()).map_err(CertificateRefusal::text)
+    }
+
+    fn authenticate(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+        certified: Option<&Certified>,
+    ) -> Result<Option<Principal>, AuthFailure> {
+        authentication::authenticate(&self.server, client, headers, certified)
+    }
+
+    async fn issue(&self, request: CredentialRequest<'_>) -> Result<Bytes, Denial> {
+        issuance::answer_host(&self.server, request).await
     }
 
     fn is_suspect(&self, client: IpAddr) -> bool {
@@ -79,10 +94,15 @@ impl AgentHandler for AgentEndpoint {
         let wake = Arc::new(SocketWakeup::default());
         // Key 0 is reserved for polls.
         let channel = Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone());
-        let source =
-            MessageSource { channel, client: Some(peer.client), token: peer.token, server_url: peer.server_url };
-        if let Some(token) = &source.token {
-            enrollment::close_on_revocation(&self.server, &source, token);
+        let source = MessageSource {
+            channel,
+            client: Some(peer.client),
+            principal: peer.principal,
+            can_use_certificate: peer.can_use_certificate,
+            server_url: peer.server_url,
+        };
+        if let Some(principal) = &source.principal {
+            revocation::watch_socket(&self.server, &source, principal);
         }
         AgentSocket {
             server: self.server.clone(),
@@ -105,7 +125,7 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid> {
-        let presented = enrollment::bearer_token(headers)?;
+        let presented = authentication::bearer_token(headers)?;
         credential::verify(&self.server.consensus.view().fleet, presented, self.server.settings.needs_token)
     }
 
@@ -118,8 +138,9 @@ impl AgentHandler for AgentEndpoint {
         let body = credential::erase(body);
         let incoming = frame::decode_http(body.clone());
         let mut is_owner_unresponsive = false;
-        if let Ok(incoming) = &incoming {
-            match forward::try_forward(&self.server, &peer, incoming.uid, &body).await {
+        let uid = incoming.as_ref().ok().map(|incoming| identity::served_uid(peer.principal.as_ref(), incoming.uid));
+        if let Some(uid) = uid {
+            match forward::try_forward(&self.server, &peer, uid, &body).await {
                 ForwardResult::Local => {}
                 ForwardResult::Unanswered => is_owner_unresponsive = true,
                 ForwardResult::Answered(bytes) => return Ok(forwarded_reply(bytes)),
@@ -127,14 +148,14 @@ impl AgentHandler for AgentEndpoint {
             }
         }
         // Keep the body across the await only if the poll may still have to be forwarded.
-        let uid = incoming.as_ref().ok().map(|incoming| incoming.uid);
         let unowned_uid = uid.filter(|uid| !forward::is_owned_here(&self.server, *uid));
         let poll_to_forward = unowned_uid.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
             channel: Channel::Polling { is_owner_unresponsive },
             client: Some(peer.client),
-            token: peer.token.clone(),
+            principal: peer.principal.clone(),
+            can_use_certificate: peer.can_use_certificate,
             server_url: peer.server_url.clone(),
         };
         let malformed = incoming.is_err();
@@ -190,18 +211,19 @@ impl AgentSocket {
     fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> (Reply, bool) {
         let mut agent = None;
         let incoming = incoming.and_then(|incoming| {
-            agent = self.agents.get(incoming.uid).cloned();
+            agent = self.agents.get(identity::served_uid(self.source.principal.as_ref(), incoming.uid)).cloned();
             if agent.is_some() || self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });
         let forwarded_source;
         let source = match (&mut self.gateway, &incoming) {
             (Some(gateway), Ok(incoming)) if self.server.settings.needs_token => {
-                let Some(token) = gateway.token_for(&self.server, incoming, self.agents.len()) else {
+                let Some(principal) = gateway.principal_for(&self.server, incoming, self.agents.len()) else {
                     let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
                     return (Reply::without_session(&self.source, &denial), false);
                 };
-                gateway.last_token = Some(token.clone());
-                forwarded_source = MessageSource { token: Some(token), ..self.source.clone() };
+                gateway.last_account = Some(principal.account());
+                forwarded_source =
+                    MessageSource { principal: Some(principal), can_use_certificate: false, ..self.source.clone() };
                 &forwarded_source
             }
             _ => &self.source,
@@ -212,8 +234,8 @@ impl AgentSocket {
 
     /// Returns the party that was charged for the socket's last message.
     fn consumer(&self) -> Consumer {
-        let forwarded_token = self.gateway.as_ref().and_then(|gateway| gateway.last_token.clone());
-        forwarded_token.map_or_else(|| self.source.consumer(), Consumer::Token)
+        let forwarded = self.gateway.as_ref().and_then(|gateway| gateway.last_account.clone());
+        forwarded.map_or_else(|| self.source.consumer(), Consumer::Token)
     }
 
     /// Answers a message without a uid in which a gateway asks whether an agent may connect. Returns `None` for any
@@ -329,12 +351,15 @@ impl AgentConnection for AgentSocket {
             return self.gateway.as_mut()?.take_answer().map(Push::Message);
         };
         match wakeup {
-            Wakeup::Revoked => Some(Push::Close { code: POLICY_VIOLATION, reason: "the enrollment token was revoked" }),
+            Wakeup::Revoked => Some(Push::Close {
+                code: POLICY_VIOLATION,
+                reason: "the enrollment token or credential is no longer valid",
+            }),
             Wakeup::Detached(uid) => {
                 self.agents.remove(uid);
                 self.agents
                     .is_empty()
-                    .then_some(Push::Close { code: POLICY_VIOLATION, reason: "the agent was forgotten" })
+                    .then_some(Push::Close { code: POLICY_VIOLATION, reason: "the agent was forgotten or revoked" })
             }
             Wakeup::Ping => Some(Push::Ping),
             Wakeup::Agent(uid) => self.next_push_for(uid).await,
@@ -361,9 +386,7 @@ impl AgentConnection for AgentSocket {
     }
 
     async fn on_closed(mut self, close_reason: CloseReason) {
-        for token in self.source.token.iter().chain(self.gateway.iter().flat_map(|gateway| gateway.tokens())) {
-            self.server.sockets.remove(token, self.source.connection().0);
-        }
+        self.server.sockets.remove(self.source.connection().0);
         for uid in self.wake.take_detached() {
             self.agents.remove(uid);
         }

@@ -26,10 +26,16 @@ use super::claims::{self, ClaimStatus};
 use super::convert::LargeParts;
 use super::enrollment::{self, EnrollError};
 use super::identity::{self, Arrival, MessageRoute};
-use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
+use super::outgoing::{self, EncodedMessage, acknowledgement, encode};
 use super::server::AgentServer;
 use super::source::MessageSource;
-use super::{convert, delivery, desired, homes, last_seen, recorder, scrub, shared_uid, transitions};
+use super::{
+    connection_settings, convert, delivery, desired, homes, issuance, last_seen, recorder, scrub, shared_uid,
+    transitions,
+};
+
+/// The error for an agent whose credential is in use.
+const CLONE_ERROR: &str = "another live agent has the same credential: enroll each host by itself";
 
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);
@@ -96,15 +102,15 @@ pub fn handle(
         }
     };
     let sent_uid = incoming.uid;
-    let is_withheld = scrub::clean(server, sent_uid, source.token.as_deref(), &mut incoming.message);
+    let is_withheld = scrub::clean(server, sent_uid, source.principal.as_ref(), &mut incoming.message);
     frames::count_received(message_kind(&incoming.message));
-    let Some(mut arrival) = identity::identify(server, source, incoming) else {
-        let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
-        let reply = enrollment::error_reply(server, source, sent_uid, refusal);
-        return Reply::without_session(source, &reply);
-    };
-    arrival.is_withheld = is_withheld;
-    serve(server, source, attached_agent, arrival, false)
+    match identity::identify(server, source, incoming) {
+        Ok(arrival) => serve(server, source, attached_agent, Arrival { is_withheld, ..arrival }, false),
+        Err(why) => {
+            let reply = enrollment::error_reply(server, source, sent_uid, EnrollError::Refused(why));
+            Reply::without_session(source, &reply)
+        }
+    }
 }
 
 /// Finds the agent of a message, and processes the message as soon as the agent is ready.
@@ -121,8 +127,9 @@ fn serve(
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
-        let needs_commit =
-            !enrollment::is_enrolled(server, source, uid) || is_poll && delivery::has_pending_deliveries(server, uid);
+        let needs_commit = !enrollment::is_enrolled(server, source, uid)
+            || issuance::is_requested(&arrival.incoming.message)
+            || is_poll && delivery::has_pending_deliveries(server, uid);
         let agent = attached_agent.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
         let mut state = agent.lock();
@@ -134,6 +141,9 @@ fn serve(
             MessageRoute::Serve => {}
             MessageRoute::Bystander => {
                 return Reply::without_session(source, &acknowledgement(sent_uid));
+            }
+            MessageRoute::Clone => {
+                return Reply::without_session(source, &enrollment::denial_reply(source, sent_uid, CLONE_ERROR));
             }
             MessageRoute::Redirect(new_uid) => {
                 arrival.new_uid = Some(new_uid);
@@ -163,7 +173,18 @@ fn serve(
                 }
                 return (refusal, Attachment::Unchanged);
             }
+            if issuance::is_requested(&arrival.incoming.message) {
+                // The agent stays attached after a refusal. It is asked for the rest of the message with its next one.
+                match Box::pin(issuance::answer_agent(&server, &source, &agent, &arrival.incoming)).await {
+                    Ok(settings) => arrival.certificate = Some(Box::new(settings)),
+                    Err(refusal) => return (encode(source.transport(), &refusal), Attachment::Attached(agent.clone())),
+                }
+            }
+            let has_certificate = arrival.certificate.is_some();
             let reply = process(&server, &source, &agent, agent.lock(), arrival, server.clock.boot_time());
+            if has_certificate {
+                agent.wake();
+            }
             reply.resolve().await
         }));
     }
@@ -195,9 +216,7 @@ async fn prepare(
     let first_report = desired::first_report(server, agent, message, &mut arrival.parts);
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
-            frames::count_rejected(RejectReason::Overload);
-            source.log_refusal(AGENT_LIMIT_ERROR, "");
-            let reply = outgoing::unavailable_reply(server, uid, AGENT_LIMIT_ERROR);
+            let reply = enrollment::overload_reply(server, source, uid, EnrollmentRefusal::AgentLimit.text());
             return Err(encode(transport, &reply));
         }
         // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
@@ -236,7 +255,14 @@ fn process(
         now = server.clock.boot_time();
     }
     state.was_withheld |= arrival.is_withheld;
-    let mut outcome = run_session(server, source, &mut state, arrival, now);
+    connection_settings::note_message(&mut state, message);
+    let (certificate, is_heartbeat) =
+        (arrival.certificate.take(), message_kind(&arrival.incoming.message) == MessageKind::Heartbeat);
+    // Agents ignore connection settings beside a command, so nothing else is offered beside a certificate.
+    let mut outcome = run_session(server, source, &mut state, arrival, certificate.is_none(), now);
+    if !outcome.goodbye {
+        connection_settings::offer(server, &mut state, &mut outcome.reply.message, certificate, is_heartbeat);
+    }
     scrub::request_withheld(server, uid, &mut state);
     if let Some(report) = &mut outcome.report {
         record_apply_duration(server, uid, &mut state, report);
@@ -295,6 +321,7 @@ fn run_session(
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: Arrival,
+    may_instruct: bool,
     now: BootTime,
 ) -> MessageOutcome {
     let (uid, incoming) = (arrival.uid(), arrival.incoming);
@@ -328,7 +355,7 @@ fn run_session(
         full_state_allowed: &mut full_state_allowed,
         components_known: &components_known,
     };
-    let may_act = state.ownership.is_owned() && server.liveness.may_act(now);
+    let may_act = may_instruct && state.ownership.is_owned() && server.liveness.may_act(now);
     state.session.set_owned(may_act);
     let outcome = state.session.handle_message(incoming, &mut context);
     if let Some(reservation) = reservation {

@@ -18,13 +18,16 @@ use futures_util::future::BoxFuture;
 
 use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
-use super::{exchange, outgoing};
+use super::{exchange, identity, outgoing};
 
 /// The time that the owner has to answer a forwarded poll.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The header of a forwarded poll that holds [`ClientInfo::server_url`].
 const SERVER_URL: &str = "server-url";
+
+/// The header of a forwarded poll that is present if [`ClientInfo::can_use_certificate`] is set.
+const CAN_USE_CERTIFICATE: &str = "can-use-certificate";
 
 /// The poll was answered.
 const OK: u16 = 200;
@@ -175,9 +178,10 @@ fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
 async fn send_to_owner(server: &AgentServer, owner: NodeId, peer: &ClientInfo, body: &Bytes) -> Option<Bytes> {
     let remote_nodes = server.remote_nodes.get()?;
     let headers = peer.server_url.iter().map(|url| (SERVER_URL.into(), Bytes::copy_from_slice(url.as_bytes())));
+    let headers = headers.chain(peer.can_use_certificate.then(|| (CAN_USE_CERTIFICATE.into(), Bytes::new())));
     let poll = ForwardedPoll {
         client: peer.client,
-        token: peer.token.clone(),
+        principal: peer.principal.clone(),
         headers: headers.collect(),
         body: body.clone(),
     };
@@ -202,7 +206,7 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     let Ok(incoming) = frame::decode_http(request.body) else {
         return empty_reply(BAD_REQUEST);
     };
-    let Some(agent) = server.registry.get(incoming.uid) else {
+    let Some(agent) = server.registry.get(identity::served_uid(request.principal.as_ref(), incoming.uid)) else {
         return empty_reply(MISDIRECTED);
     };
     if !is_owned_here(server, agent.uid) {
@@ -215,7 +219,14 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     }
     let server_url = request.headers.iter().find(|(name, _)| **name == *SERVER_URL);
     let server_url = server_url.and_then(|(_, url)| std::str::from_utf8(url).ok()).map(Arc::from);
-    let source = MessageSource { channel: Channel::ForwardedPoll, client: None, token: request.token, server_url };
+    let can_use_certificate = request.headers.iter().any(|(name, _)| **name == *CAN_USE_CERTIFICATE);
+    let source = MessageSource {
+        channel: Channel::ForwardedPoll,
+        client: None,
+        principal: request.principal,
+        can_use_certificate,
+        server_url,
+    };
     let reply = exchange::handle(server, &source, None, Ok(incoming));
     let (reply, _) = reply.resolve().await;
     if reply.is_claim_lost {

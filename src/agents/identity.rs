@@ -14,8 +14,10 @@ use ampora_proto::attributes;
 use ampora_proto::frame::Incoming;
 use ampora_proto::identity::{Scope, Sender, Verdict, uuid_v7};
 use ampora_proto::session::ConnectionKey;
+use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::Transport;
+use ampora_raft::outcome::EnrollmentRefusal;
+use ampora_raft::records::{Principal, Transport};
 use ampora_time::BootTime;
 
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
@@ -38,6 +40,8 @@ pub(super) struct Arrival {
     fingerprint: Option<u64>,
     /// The converted parts of the message, if they were needed before the message reached the session.
     pub(super) parts: Option<Box<LargeParts>>,
+    /// The answer to the certificate request in the message.
+    pub(super) certificate: Option<Box<wire::OpAmpConnectionSettings>>,
     /// Whether the free text of the message was withheld.
     pub(super) is_withheld: bool,
 }
@@ -56,31 +60,51 @@ pub(super) enum MessageRoute {
     Serve,
     /// Only acknowledge the message, because another connection holds the uid.
     Bystander,
+    /// Refuse the message, because another live agent has the same credential, which opens no other uid.
+    Clone,
     /// Serve the message under this uid instead. A message is redirected at most once.
     Redirect(InstanceUid),
 }
 
-/// Resolves the uid of a message. Returns `None` if the uid is bound to another enrollment token.
-pub(super) fn identify(server: &AgentServer, source: &MessageSource, incoming: Incoming) -> Option<Arrival> {
+/// Returns the uid under which a message with the uid `sent` is served, unless duplicates give it another.
+///
+/// An agent with a foreign certificate cannot know the uid that its rule has chosen, and is told with each reply.
+pub(super) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> InstanceUid {
+    principal.and_then(Principal::identity).filter(|identity| identity.grant.is_some()).map_or(sent, |it| it.agent)
+}
+
+/// Resolves the uid of a message.
+///
+/// # Errors
+/// Fails if the sender may not use the uid.
+pub(super) fn identify(
+    server: &AgentServer,
+    source: &MessageSource,
+    incoming: Incoming,
+) -> Result<Arrival, EnrollmentRefusal> {
     let uid = incoming.uid;
     let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    if enrollment::is_bound_to_other_token(server, source, uid) {
-        return None;
-    }
-    let new_uid = replacement_uid(server, source, uid, requests_uid);
-    if let Some(new) = new_uid {
-        // The replacement uid may also be bound to another token.
-        if enrollment::is_bound_to_other_token(server, source, new) {
-            return None;
+    let check = |uid| enrollment::barred(server, source, uid).map_or(Ok(()), Err);
+    let new_uid = if let Some(identity) = source.identity() {
+        let served = if requests_uid { identity.agent } else { served_uid(source.principal.as_ref(), uid) };
+        check(served)?;
+        (requests_uid || served != uid).then_some(served)
+    } else {
+        check(uid)?;
+        let new_uid = replacement_uid(server, source, uid, requests_uid);
+        if let Some(new) = new_uid {
+            // The replacement uid may also be bound to another token.
+            check(new)?;
+            if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
+                // The outcome is irrelevant: a concurrent rename has the same result (C-068).
+                drop(server.batches.rename(uid, new, source.consumer()));
+            }
         }
-        if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
-            // The outcome is irrelevant: a concurrent rename has the same result (C-068).
-            drop(server.batches.rename(uid, new, source.consumer()));
-        }
-    }
+        new_uid
+    };
     let description = incoming.message.agent_description.as_ref();
     let fingerprint = description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
-    Some(Arrival { incoming, new_uid, fingerprint, parts: None, is_withheld: false })
+    Ok(Arrival { incoming, new_uid, fingerprint, parts: None, certificate: None, is_withheld: false })
 }
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
@@ -92,7 +116,7 @@ pub(super) fn route(
     now: BootTime,
 ) -> MessageRoute {
     let (uid, message) = (arrival.uid(), &arrival.incoming.message);
-    let has_new_uid = arrival.new_uid.is_some();
+    let has_new_uid = arrival.new_uid.is_some() && source.identity().is_none();
     // If this is the first message under a replacement uid that the agent did not ask for, remember the shared uid.
     if has_new_uid && state.last_seen == BootTime::ZERO && message.flags & REQUEST_INSTANCE_UID == 0 {
         state.conflict.get_or_insert_default().former_uid = Some(arrival.incoming.uid);
@@ -127,6 +151,7 @@ pub(super) fn route(
             probe::start(server, source, uid, since);
             return MessageRoute::Bystander;
         }
+        Verdict::NewUid { .. } if source.identity().is_some() => return MessageRoute::Clone,
         Verdict::NewUid { fingerprint } => {
             let new = issue_uid(server, uid, state, sender.connection, fingerprint);
             return MessageRoute::Redirect(new);
@@ -162,7 +187,8 @@ pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Ar
             claims::claim_in_background(server, agent);
         }
     }
-    matches!(verdict, Some(Verdict::NewUid { .. })) || replacement_uid(server, source, agent.uid, false).is_some()
+    matches!(verdict, Some(Verdict::NewUid { .. }))
+        || source.identity().is_none() && replacement_uid(server, source, agent.uid, false).is_some()
 }
 
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
@@ -231,7 +257,7 @@ fn restore_holder(
     state.session.sender_changed();
     state.pending_description = None;
     state.record_is_foreign = true;
-    if newcomer != OTHER_NODE {
+    if newcomer != OTHER_NODE && source.identity().is_none() {
         issue_uid(server, uid, state, newcomer, fingerprint);
     }
 }
@@ -244,7 +270,7 @@ fn link_connection(server: &AgentServer, uid: InstanceUid, state: &mut Connectio
         state.socket = source.socket().cloned();
         transitions::apply(server, uid, state, OwnershipEvent::Connected(connection));
     }
-    state.token.clone_from(&source.token);
+    state.principal.clone_from(&source.principal);
     state.client = source.client;
     state.transport = source.transport();
     if source.transport() == Transport::Http {

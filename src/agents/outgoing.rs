@@ -24,9 +24,6 @@ use super::telemetry::offer::Destination;
 /// (C-304 in `docs/conformance.md`).
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
 
-/// The error message for agents that are refused because `agents.max` is reached.
-pub const AGENT_LIMIT_ERROR: &str = "the cluster has reached its agent limit (agents.max)";
-
 /// An encoded message to an agent: a reply, or a message that the server sends on its own initiative.
 #[derive(Debug)]
 pub struct EncodedMessage {

@@ -154,6 +154,11 @@ impl Ownership {
         self.connection.is_some()
     }
 
+    /// Returns the agent's current connection.
+    pub fn connection(&self) -> Option<ConnectionKey> {
+        self.connection
+    }
+
     /// Whether `connection` is the agent's current connection.
     pub fn uses(&self, connection: ConnectionKey) -> bool {
         self.connection == Some(connection)

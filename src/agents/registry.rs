@@ -106,6 +106,11 @@ impl Registry {
         uids
     }
 
+    /// Returns the number of agents.
+    pub fn count(&self) -> usize {
+        self.shards.iter().map(|shard| shard.read().len()).sum()
+    }
+
     /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.
     pub fn presence(&self, uid: InstanceUid, now: BootTime, window_ms: u64) -> Option<Presence> {
         let agent = self.get(uid)?;

@@ -17,7 +17,7 @@ use ampora_proto::wire::{self, any_value::Value};
 use ampora_raft::consensus::View;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, ValueId};
-use ampora_raft::records::{ConfigReport, Group, ReleaseRef};
+use ampora_raft::records::{ConfigReport, Group, Principal, ReleaseRef};
 use ampora_secrets::Contents;
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ pub(crate) struct Scrub {
     withholds: bool,
     view: Arc<View>,
     uid: InstanceUid,
-    /// The team of the agent, or of the token of a new one.
+    /// The team of the agent, or that which a new one gets by enrolling.
     team: Option<Arc<str>>,
 }
 
@@ -57,18 +57,18 @@ impl Contact {
     }
 }
 
-/// Cleans a message. Returns `true` if its free text was withheld. `token` is the id of the enrollment token.
+/// Cleans a message. Returns `true` if its free text was withheld.
 pub(crate) fn clean(
     server: &AgentServer,
     uid: InstanceUid,
-    token: Option<&str>,
+    principal: Option<&Principal>,
     message: &mut wire::AgentToServer,
 ) -> bool {
     if !has_text(message) {
         return false;
     }
     let report = message.remote_config_status.as_ref().map(config_report);
-    Scrub::after(server, uid, token, report.as_ref()).is_some_and(|scrub| {
+    Scrub::after(server, uid, principal, report.as_ref()).is_some_and(|scrub| {
         scrub.message(message);
         scrub.withholds
     })
@@ -89,11 +89,11 @@ impl Scrub {
         Self::after(server, uid, None, None)
     }
 
-    /// Like [`Self::of`], for text that comes with a token and with the status of a configuration.
+    /// Like [`Self::of`], for text that comes from a principal, and with the status of a configuration.
     fn after(
         server: &AgentServer,
         uid: InstanceUid,
-        token: Option<&str>,
+        principal: Option<&Principal>,
         report: Option<&ConfigReport>,
     ) -> Option<Self> {
         let view = server.consensus.view();
@@ -103,8 +103,8 @@ impl Scrub {
         if !withholds && !has_secrets(fleet) {
             return None;
         }
-        let of_token = || fleet.enrollment_token(token?)?.team();
-        let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(of_token).cloned();
+        let granted = || fleet.team_of(principal?);
+        let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
         Some(Self { contents: server.vault.contents(fleet), withholds, view, uid, team })
     }
 

@@ -3,10 +3,12 @@
 //! This module is independent of the transports, which pass messages through [`super::exchange`].
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ampora_base::access::attempts::FailedAttempts;
+use ampora_base::config::{Auth, Config};
 use ampora_base::entropy::Entropy;
 use ampora_base::tasks::Tasks;
 use ampora_history::queue::HistoryQueue;
@@ -26,19 +28,21 @@ use super::batches::{Batcher, Proposer};
 use super::bodies::{BodyReporter, ReportedBodies};
 use super::capacity::Capacity;
 use super::changes::Changes;
+use super::connection_settings::heartbeat_seconds;
 use super::delivery::PendingMarks;
 use super::delivery::accepted::AcceptedDispatches;
 use super::forward::RemoteNodes;
 use super::full_states::FullStateLimiter;
+use super::issuance::Issuance;
 use super::liveness::{LeaseRenewer, LocalLiveness};
 use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
-use super::sockets::SocketsByToken;
+use super::sockets::OpenSockets;
 use super::takeovers::Takeovers;
 use super::telemetry::Telemetry;
 
 /// The settings for serving agents.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct AgentSettings {
     /// `opamp.max_message_bytes`, which limits both received and sent messages.
     pub message_bytes_max: usize,
@@ -48,6 +52,36 @@ pub struct AgentSettings {
     pub needs_token: bool,
     /// `agents.max_per_token`.
     pub agents_per_token_max: Option<u32>,
+    /// `opamp.path`.
+    pub path: String,
+    /// `opamp.heartbeat_interval_seconds`.
+    pub heartbeat_interval: Option<Duration>,
+    /// `opamp.heartbeat_budget_per_second`.
+    pub heartbeat_budget: u32,
+    /// `agents.certificate_lifetime_seconds`.
+    pub certificate_lifetime_ms: u64,
+}
+
+impl From<&Config> for AgentSettings {
+    fn from(config: &Config) -> Self {
+        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        Self {
+            message_bytes_max: usize::try_from(config.opamp.max_message_bytes).unwrap_or(usize::MAX),
+            heartbeat_window_ms: ms(config.opamp.heartbeat_window),
+            needs_token: config.opamp.auth == Some(Auth::Token),
+            agents_per_token_max: config.agents.max_per_token,
+            path: config.opamp.path.clone(),
+            heartbeat_interval: config.opamp.heartbeat_interval,
+            heartbeat_budget: config.opamp.heartbeat_budget_per_second,
+            certificate_lifetime_ms: ms(config.agents.certificate_lifetime),
+        }
+    }
+}
+
+impl Default for AgentSettings {
+    fn default() -> Self {
+        Self::from(&Config::default())
+    }
 }
 
 /// The parts of an [`AgentServer`] that differ between production, the simulator and tests.
@@ -127,8 +161,12 @@ pub struct AgentServer {
     pub has_aliases: AtomicBool,
     /// Agent types that have their own label value in metrics.
     pub agent_types: AgentTypes,
-    /// Open sockets by enrollment token.
-    pub sockets: SocketsByToken,
+    /// Open sockets with their principals.
+    pub sockets: OpenSockets,
+    /// The state for issuing credentials.
+    pub issuance: Issuance,
+    /// The heartbeat interval to offer, in seconds; 0 for none.
+    pub heartbeat_seconds: AtomicU16,
     /// Failed authentication attempts by client.
     pub attempts: FailedAttempts,
     /// The rate limiter for full state requests.
@@ -157,6 +195,8 @@ impl AgentServer {
     pub fn new(parts: ServerParts) -> Arc<Self> {
         Arc::new(Self {
             batches: Arc::new(Batcher::new(parts.liveness.epoch())),
+            issuance: Issuance::new(parts.clock.boot_time()),
+            heartbeat_seconds: heartbeat_seconds(&parts.settings, 0).into(),
             consensus: parts.consensus,
             vault: parts.vault,
             clock: parts.clock,

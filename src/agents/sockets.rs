@@ -1,47 +1,61 @@
-//! Indexes open sockets by enrollment token, so that revoking a token closes them.
+//! Keeps the open sockets with their principals, so that a revocation closes them.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
+use ampora_raft::records::Principal;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use super::wake::SocketWakeup;
 
-/// Wakeup handles by connection.
-type WakeupsByConnection = BTreeMap<u64, Arc<SocketWakeup>>;
+/// The number of sockets that are checked while new ones wait for the lock.
+const SOCKETS_PER_LOCK: usize = 256;
 
-/// The wakeup handles of open sockets, by token and connection.
-#[derive(Debug, Default)]
-pub struct SocketsByToken {
-    by_token: Mutex<BTreeMap<Arc<str>, WakeupsByConnection>>,
+#[derive(Debug)]
+struct Socket {
+    wake: Arc<SocketWakeup>,
+    /// Only a gateway has more than one.
+    principals: SmallVec<[Principal; 1]>,
 }
 
-impl SocketsByToken {
-    /// Registers a socket that authenticated with `token`.
-    pub fn add(&self, token: &Arc<str>, connection: u64, wake: Arc<SocketWakeup>) {
-        let mut by_token = self.by_token.lock();
-        let sockets = by_token.entry(token.clone()).or_default();
-        sockets.insert(connection, wake);
+/// The open sockets that have authenticated, by connection.
+#[derive(Debug, Default)]
+pub struct OpenSockets(Mutex<BTreeMap<u64, Socket>>);
+
+impl OpenSockets {
+    /// Registers that a socket lasts only while `principal` is valid.
+    pub fn add(&self, connection: u64, wake: &Arc<SocketWakeup>, principal: Principal) {
+        let new = || Socket { wake: Arc::clone(wake), principals: SmallVec::new() };
+        self.0.lock().entry(connection).or_insert_with(new).principals.push(principal);
     }
 
     /// Unregisters a closed socket.
-    pub fn remove(&self, token: &Arc<str>, connection: u64) {
-        let mut by_token = self.by_token.lock();
-        if let Some(sockets) = by_token.get_mut(token) {
-            sockets.remove(&connection);
-            if sockets.is_empty() {
-                by_token.remove(token);
-            }
-        }
+    pub fn remove(&self, connection: u64) {
+        self.0.lock().remove(&connection);
     }
 
-    /// Closes every socket whose token no longer exists, by waking its task.
-    pub fn close_revoked(&self, fleet: &Fleet) {
-        let by_token = self.by_token.lock();
-        let revoked = by_token.iter().filter(|(token, _)| fleet.enrollment_token(token).is_none());
-        for wake in revoked.flat_map(|(_, sockets)| sockets.values()) {
-            wake.revoke();
+    /// Closes every socket with a principal that is no longer valid, by waking its task.
+    ///
+    /// `fleet` is called for each step, because a socket may have authenticated against a newer state than the last.
+    pub async fn close_revoked(&self, fleet: impl Fn() -> Fleet) {
+        let mut from = Unbounded;
+        loop {
+            {
+                let (sockets, mut last) = (self.0.lock(), None);
+                let fleet = fleet();
+                for (connection, socket) in sockets.range((from, Unbounded)).take(SOCKETS_PER_LOCK) {
+                    if socket.principals.iter().any(|principal| fleet.check_standing(principal).is_err()) {
+                        socket.wake.revoke();
+                    }
+                    last = Some(*connection);
+                }
+                let Some(last) = last else { return };
+                from = Excluded(last);
+            }
+            tokio::task::yield_now().await;
         }
     }
 }
@@ -51,22 +65,21 @@ mod tests {
     use super::*;
     use crate::wake::Wakeup;
 
-    #[test]
-    fn sockets_of_a_revoked_token_are_woken_once() {
-        let sockets = SocketsByToken::default();
+    #[tokio::test]
+    async fn sockets_of_a_revoked_token_are_woken_once() {
+        let sockets = OpenSockets::default();
         let handles = [(); 3].map(|()| Arc::new(SocketWakeup::default()));
-        let token: Arc<str> = "revoked".into();
         for (connection, wake) in (0..).zip(&handles) {
-            sockets.add(&token, connection, wake.clone());
+            sockets.add(connection, wake, "revoked".into());
         }
-        sockets.remove(&token, 2);
-        sockets.close_revoked(&Fleet::default());
+        sockets.remove(2);
+        sockets.close_revoked(Fleet::default).await;
         let wakeups = handles.each_ref().map(|wake| wake.take());
         assert_eq!(wakeups, [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]);
         assert!(!handles[0].is_pending());
         for connection in 0..2 {
-            sockets.remove(&token, connection);
+            sockets.remove(connection);
         }
-        assert!(sockets.by_token.lock().is_empty());
+        assert!(sockets.0.lock().is_empty());
     }
 }

@@ -7,7 +7,7 @@ use ampora_base::net::limits::Consumer;
 use ampora_base::telemetry::refusals::log_refusal_with;
 use ampora_proto::identity::POLLS;
 use ampora_proto::session::ConnectionKey;
-use ampora_raft::records::Transport;
+use ampora_raft::records::{AgentIdentity, Principal, Transport};
 use ampora_time::BootTime;
 
 use super::wake::SocketWakeup;
@@ -19,8 +19,10 @@ pub struct MessageSource {
     pub channel: Channel,
     /// The address of the client, if it is known.
     pub client: Option<IpAddr>,
-    /// The ID of the enrollment token; `None` if tokens are not required.
-    pub token: Option<Arc<str>>,
+    /// The party as which the sender has authenticated; `None` if tokens are not required.
+    pub principal: Option<Principal>,
+    /// See [`ampora_opamp::ClientInfo::can_use_certificate`].
+    pub can_use_certificate: bool,
     /// See [`ampora_opamp::ClientInfo::server_url`].
     pub server_url: Option<Arc<str>>,
 }
@@ -56,9 +58,14 @@ impl MessageSource {
         }
     }
 
+    /// Returns the agent whose own credential the sender has presented.
+    pub fn identity(&self) -> Option<&AgentIdentity> {
+        self.principal.as_ref()?.identity()
+    }
+
     /// Returns the party that is charged for the message.
     pub fn consumer(&self) -> Consumer {
-        Consumer::of(self.token.clone(), self.client)
+        Consumer::of(self.principal.as_ref().map(Principal::account), self.client)
     }
 
     /// Asks the socket to send a ping. Does nothing for a poll.

@@ -213,6 +213,7 @@ impl TestNodes {
                 heartbeat_window_ms: 90_000,
                 needs_token: false,
                 agents_per_token_max: None,
+                ..AgentSettings::default()
             },
             changes,
             bodies: ReportedBodies::start(files).unwrap(),
@@ -330,7 +331,8 @@ impl TestAgent {
             source: MessageSource {
                 channel: Channel::Socket(ConnectionKey(connection), wake.clone()),
                 client: None,
-                token: None,
+                can_use_certificate: false,
+                principal: None,
                 server_url: None,
             },
             wake,

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::agent::POLLS;
 use super::server::AgentServer;
 use super::undescribed::UndescribedTracker;
-use super::{delivery, telemetry, transitions};
+use super::{connection_settings, delivery, telemetry, transitions};
 
 /// The timer resolution, fine enough for deadlines that are given in seconds.
 const TICK: Duration = Duration::from_millis(250);
@@ -45,6 +45,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         if ticks.is_multiple_of(TICKS_PER_SWEEP) {
             release_silent_polling_agents(&server);
             abandon_stranded_instructions(&server);
+            connection_settings::adjust_heartbeats(&server);
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
             undescribed.check(&server, server.clock.boot_time());

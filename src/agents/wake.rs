@@ -36,7 +36,7 @@ struct PendingWakeups {
 /// The reason for a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wakeup {
-    /// The socket's token was revoked.
+    /// The socket's token or credential is no longer valid.
     Revoked,
     /// The agent no longer belongs to this socket.
     Detached(InstanceUid),
@@ -67,7 +67,7 @@ impl SocketWakeup {
         self.signal(|state| state.needs_ping = true);
     }
 
-    /// Signals that the socket's token was revoked.
+    /// Signals that the socket's token or credential is no longer valid.
     pub fn revoke(&self) {
         self.signal(|state| state.revoked = true);
     }

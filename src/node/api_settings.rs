@@ -14,6 +14,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         cluster_name: config.cluster.name.as_deref().map(Into::into),
         event_batch_interval: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
+        certificate_lifetime_ms: ms(config.agents.certificate_lifetime),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
         backup_age_max: config.backup.age_max(),
         voters_max: config.cluster.voters,

@@ -16,7 +16,7 @@ use ampora_agents::duties::retention::{audit, fleet};
 use ampora_agents::duties::rollout;
 use ampora_agents::server::AgentServer;
 use ampora_agents::wall_time;
-use ampora_agents::{batches, delivery, enrollment, homes, liveness, reconcile, silence, sweep, telemetry, timers};
+use ampora_agents::{batches, delivery, homes, liveness, reconcile, revocation, silence, sweep, telemetry, timers};
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_history::postgres::PostgresHandle;
@@ -38,7 +38,7 @@ pub(super) fn start(
     background.spawn(reconcile::drive(server.clone(), background.stopping()));
     background.spawn(timers::drive(server.clone(), background.stopping()));
     background.spawn(silence::drive(server.clone(), background.stopping()));
-    background.spawn(enrollment::drive(server.clone(), background.stopping()));
+    background.spawn(revocation::drive(server.clone(), background.stopping()));
     background.spawn(homes::drive(server.clone(), background.stopping()));
     background.spawn(sweep::drive(server.clone(), background.stopping()));
     background.spawn(delivery::drive_deliveries(server.clone(), background.stopping()));

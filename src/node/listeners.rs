@@ -35,8 +35,8 @@ impl ListenerCertificates {
     /// Fails if a certificate cannot be used. There is no fallback to plaintext.
     pub(super) fn load(config: &Config) -> Result<Self, TlsError> {
         Ok(Self {
-            opamp: Certificates::load("opamp", &config.opamp.tls)?,
-            admin: Certificates::load("admin", &config.admin.tls)?,
+            opamp: Certificates::load("opamp", &config.opamp.tls, true)?,
+            admin: Certificates::load("admin", &config.admin.tls, false)?,
         })
     }
 

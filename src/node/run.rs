@@ -15,7 +15,7 @@ use ampora_agents::liveness::LocalLiveness;
 use ampora_agents::server::{AgentServer, AgentSettings, ServerParts};
 use ampora_api::{Api, Dashboard};
 use ampora_base::clock::SystemClock;
-use ampora_base::config::{Auth, Config};
+use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
 use ampora_base::net::{ConnectionAcceptor, TlsError};
 use ampora_base::tasks::Tasks;
@@ -340,13 +340,6 @@ fn build_server(
     let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
     let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
     let now = clock.boot_time();
-    let window = config.opamp.heartbeat_window;
-    let settings = AgentSettings {
-        message_bytes_max: usize::try_from(config.opamp.max_message_bytes).unwrap_or(usize::MAX),
-        heartbeat_window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
-        needs_token: config.opamp.auth == Some(Auth::Token),
-        agents_per_token_max: config.agents.max_per_token,
-    };
     let server = AgentServer::new(ServerParts {
         consensus: keys.consensus.clone(),
         vault: Arc::clone(&keys.vault),
@@ -355,7 +348,7 @@ fn build_server(
         proposer: Proposer { node, agents_max: config.agents.max },
         liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
         renewals: Arc::new(keys.consensus.clone()),
-        settings,
+        settings: AgentSettings::from(config),
         changes,
         bodies,
         history: history.queue.clone(),
@@ -365,6 +358,7 @@ fn build_server(
             now,
         ),
     });
+    drop(server.issuance.keys.set(keys.clone()));
     Ok((server, history))
 }
 

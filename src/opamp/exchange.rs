@@ -3,6 +3,7 @@
 //! Transports handle framing, limits and timeouts without interpreting messages. [`AgentHandler`] interprets messages
 //! and has no access to sockets.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,10 +11,12 @@ use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Principal;
 use ampora_time::BootTime;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use rustls::pki_types::CertificateDer;
 
 /// The client at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +25,10 @@ pub struct ClientInfo {
     pub client: IpAddr,
     /// Number of the TCP connection, unique within the process.
     pub connection: u64,
-    /// The token ID returned by [`AgentHandler::authenticate`]; `None` if tokens are not required.
-    pub token: Option<Arc<str>>,
+    /// The result of [`AgentHandler::authenticate`]; `None` if tokens are not required.
+    pub principal: Option<Principal>,
+    /// Whether a client certificate of the cluster's authority would reach this node on the client's way.
+    pub can_use_certificate: bool,
     /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
     /// request names.
     pub server_url: Option<Arc<str>>,
@@ -32,8 +37,37 @@ pub struct ClientInfo {
 impl ClientInfo {
     /// Returns the party that is charged for the client's use of shared limits.
     pub(super) fn consumer(&self) -> Consumer {
-        Consumer::of(self.token.clone(), Some(self.client))
+        Consumer::of(self.principal.as_ref().map(Principal::account), Some(self.client))
     }
+}
+
+/// The agent to which the client certificate of a connection belongs, or the reason why it belongs to none.
+pub type Certified = Result<Principal, &'static str>;
+
+/// A host's request for a credential.
+#[derive(Debug)]
+pub struct CredentialRequest<'a> {
+    /// See [`ClientInfo::client`].
+    pub client: IpAddr,
+    /// The headers, which may authenticate the host.
+    pub headers: &'a HeaderMap,
+    /// The result for the client certificate, if there is one.
+    pub certified: Option<&'a Certified>,
+    /// See [`ClientInfo::can_use_certificate`].
+    pub can_use_certificate: bool,
+    /// The body.
+    pub body: Bytes,
+}
+
+/// The reason why a host gets no credential.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denial {
+    /// The status of the response.
+    pub status: StatusCode,
+    /// The reason, for people.
+    pub text: Cow<'static, str>,
+    /// The seconds after which another attempt may succeed.
+    pub retry_after_seconds: Option<u64>,
 }
 
 /// The reason why authentication failed.
@@ -41,6 +75,8 @@ impl ClientInfo {
 pub enum AuthFailure {
     /// The client sent no valid token.
     Unknown,
+    /// The client's credential or certificate is not accepted, for this reason.
+    Refused(&'static str),
     /// The client failed too often and may retry after this many seconds.
     TooMany(u64),
 }
@@ -49,7 +85,7 @@ impl AuthFailure {
     /// Returns the status of the refusal: 401 (C-283), or 429 after repeated failures (C-290).
     pub fn status(self) -> StatusCode {
         match self {
-            Self::Unknown => StatusCode::UNAUTHORIZED,
+            Self::Unknown | Self::Refused(_) => StatusCode::UNAUTHORIZED,
             Self::TooMany(_) => StatusCode::TOO_MANY_REQUESTS,
         }
     }
@@ -57,7 +93,9 @@ impl AuthFailure {
     /// Returns the header that accompanies the status (C-284).
     pub fn header(self) -> (HeaderName, HeaderValue) {
         match self {
-            Self::Unknown => (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\"")),
+            Self::Unknown | Self::Refused(_) => {
+                (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\""))
+            }
             Self::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
         }
     }
@@ -66,6 +104,7 @@ impl AuthFailure {
     pub fn log_text(self, headers: &HeaderMap) -> &'static str {
         match self {
             Self::TooMany(_) => "too many requests without a valid enrollment token",
+            Self::Refused(reason) => reason,
             Self::Unknown if headers.contains_key(AUTHORIZATION) => "its enrollment token is not valid",
             Self::Unknown => "it sends no enrollment token",
         }
@@ -138,13 +177,30 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// The state of one WebSocket.
     type Connection: AgentConnection;
 
-    /// Authenticates a request and returns the ID of its token, or `None` if tokens are not required.
+    /// Judges the certificate chain of a new connection, whose key the client has.
+    ///
+    /// # Errors
+    /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
+    fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified;
+
+    /// Authenticates a request and returns its principal, or `None` if tokens are not required.
     ///
     /// Each poll is authenticated separately, because credentials may change between polls (C-285).
     ///
     /// # Errors
     /// Fails if a token is required and the request has no valid one.
-    fn authenticate(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure>;
+    fn authenticate(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+        certified: Option<&Certified>,
+    ) -> Result<Option<Principal>, AuthFailure>;
+
+    /// Answers a request for a credential, and returns the body of the response.
+    ///
+    /// # Errors
+    /// Fails if the request is refused, or cannot be served now.
+    fn issue(&self, request: CredentialRequest<'_>) -> impl Future<Output = Result<Bytes, Denial>> + Send;
 
     /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;

@@ -8,6 +8,7 @@ mod coding;
 mod exchange;
 mod frame_reader;
 mod handshake;
+mod issuance;
 mod limits;
 mod listener;
 mod malformed;
@@ -18,12 +19,13 @@ mod reply;
 mod route;
 mod server_url;
 mod socket;
+mod tls_failures;
 mod wakeup_filter;
 mod websocket;
 
 pub use exchange::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, ExportKind, MalformedExport, MessageReply,
-    Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
+    ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

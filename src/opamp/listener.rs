@@ -10,11 +10,11 @@ use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
 use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, Consumer, CutReason, Place, SharedLimit, count_cut};
-use ampora_base::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
+use ampora_base::net::{self, ConnectionAcceptor, HttpLimits};
 use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::names;
-use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
+use ampora_base::telemetry::refusals::log_refusal;
 use ampora_time::Clock;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -22,14 +22,15 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{Admission, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::{AgentHandler, ClientInfo};
+use super::exchange::{AgentHandler, Certified, ClientInfo};
+use super::issuance;
 use super::limits::{
     DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
     PENDING_BUSY, PENDING_MAX, SHARE_PERCENT,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
 use super::otlp::ExportBudget;
-use super::{memory, route, server_url};
+use super::{memory, route, server_url, tls_failures};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";
@@ -46,6 +47,8 @@ pub(super) struct OpampListener<A> {
     pub(super) export_budget: ExportBudget,
     /// The polls in progress on HTTP/2 connections.
     pub(super) multiplexed_polls: SharedLimit,
+    /// The requests for a credential that are in progress.
+    pub(super) credential_requests: SharedLimit,
     pub(super) tasks: Tasks,
     /// The admitted connections whose consumer is known, because they have sent a request.
     connections: SharedLimit,
@@ -53,6 +56,8 @@ pub(super) struct OpampListener<A> {
     telemetry_connections: SharedLimit,
     acceptor: ConnectionAcceptor,
     public_url: Option<Arc<str>>,
+    /// Whether the listener has TLS, and takes client certificates of any authority.
+    takes_certificates: bool,
     admission: Mutex<Admission>,
     client_limiters: Mutex<PerClientLimiter>,
     pending_slots: Arc<ConnectionSlots>,
@@ -70,6 +75,8 @@ impl<A: AgentHandler> OpampListener<A> {
             connections: SharedLimit::new(limits.connections_max, SHARE_PERCENT),
             telemetry_connections: SharedLimit::new(limits.telemetry_connections_max, TELEMETRY_SHARE_PERCENT),
             export_budget: ExportBudget::default(),
+            credential_requests: issuance::limit(),
+            takes_certificates: !acceptor.is_plaintext() && config.opamp.tls.client_ca_file.is_none(),
             limits,
             tasks: tasks.clone(),
             acceptor,
@@ -161,6 +168,8 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     source_address: IpAddr,
     /// The connection number, unique within the process.
     pub(super) number: u64,
+    /// The result for the client certificate, if there is one.
+    pub(super) certified: Option<Certified>,
     state: Mutex<HttpState<A>>,
 }
 
@@ -211,7 +220,7 @@ impl<A: AgentHandler> HttpConnection<A> {
     }
 
     /// Gives back the permit that was taken before the handshake. Call this when a request fails to authenticate or
-    /// is an export; it has no effect after the connection's first request.
+    /// is not OpAMP; it has no effect after the connection's first request.
     pub(super) fn refund(&self) {
         let permit = {
             let mut state = self.state.lock();
@@ -248,6 +257,14 @@ impl<A: AgentHandler> HttpConnection<A> {
     pub(super) fn server_url<B>(&self, request: &http::Request<B>) -> Option<Arc<str>> {
         let shared = &self.shared;
         shared.public_url.clone().or_else(|| server_url::of_request(request, !shared.acceptor.is_plaintext()))
+    }
+
+    /// Returns [whether the client of a request can use a certificate](ClientInfo::can_use_certificate).
+    pub(super) fn can_use_certificate(&self, headers: &HeaderMap) -> bool {
+        // A proxy that adds a header has ended the client's TLS.
+        let is_proxied =
+            ["x-forwarded-for", "x-forwarded-proto", "forwarded"].iter().any(|it| headers.contains_key(*it));
+        self.shared.takes_certificates && !is_proxied
     }
 
     /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled
@@ -377,14 +394,16 @@ async fn handshake<A: AgentHandler>(
     };
     let accepted = match accepted {
         Ok(accepted) => accepted,
-        Err(why) => return report_handshake_failure(peer, &why),
+        Err(why) => return tls_failures::report(peer, &why),
     };
     // If admission has been decided, the first request gets the full timeout, counted from the end of the handshake.
     let restarted_deadline = match &admission {
         AdmissionState::Undecided => None,
         AdmissionState::Admitted(_) | AdmissionState::Refused(_) => Some(first_request_deadline(full_timeout, &slot)),
     };
+    let chain = accepted.client_certificates();
     let connection = Arc::new(HttpConnection {
+        certified: (!chain.is_empty()).then(|| shared.handler.certify(chain)),
         source_address: accepted.client,
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {
@@ -399,43 +418,6 @@ async fn handshake<A: AgentHandler>(
         Some(deadline) => serve_http(connection, accepted, deadline).await,
         None => serve_http(connection, accepted, deadline).await,
     }
-}
-
-fn report_handshake_failure(peer: SocketAddr, why: &AcceptError) {
-    match why {
-        AcceptError::ProxyHeader | AcceptError::NotTls => count_rejected(RejectReason::Malformed),
-        AcceptError::UntrustedClient(_) => count_rejected(RejectReason::Auth),
-        AcceptError::Overloaded => count_rejected(RejectReason::Overload),
-        AcceptError::Handshake(_) | AcceptError::Closed(_) => {}
-    }
-    let source = std::error::Error::source(why);
-    if let Some(reason) = failure_log_text(why) {
-        let detail = source.map(ToString::to_string).unwrap_or_default();
-        log_refusal_with(peer.ip().to_canonical(), reason, &detail);
-    }
-    tracing::debug!(
-        client.address = %peer.ip(),
-        cause = source.map(ToString::to_string),
-        "an agent's handshake failed: {why}"
-    );
-}
-
-/// Returns the log text for a failed handshake; `None` for disconnects and overload.
-fn failure_log_text(why: &AcceptError) -> Option<&'static str> {
-    match why {
-        AcceptError::ProxyHeader => Some("its PROXY header is broken"),
-        AcceptError::NotTls => Some("it does not use TLS, but opamp.tls is set"),
-        AcceptError::UntrustedClient(_) => Some("its client certificate is missing or not trusted"),
-        AcceptError::Handshake(error) if is_tls_alert(error) => {
-            Some("it ended the TLS handshake: it may not trust the authority of this node's certificate")
-        }
-        AcceptError::Handshake(_) | AcceptError::Overloaded | AcceptError::Closed(_) => None,
-    }
-}
-
-fn is_tls_alert(error: &std::io::Error) -> bool {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    matches!(inner, Some(rustls::Error::AlertReceived(_)))
 }
 
 /// Serves HTTP until the connection closes or upgrades to WebSocket.

@@ -49,6 +49,7 @@ pub(super) fn unanswered(retry_after_seconds: u64) -> Response<Full<Bytes>> {
 pub(super) fn denied(failure: AuthFailure) -> Response<Full<Bytes>> {
     let text = match failure {
         AuthFailure::Unknown => "agents need an enrollment token: Authorization: Bearer amp_...",
+        AuthFailure::Refused(reason) => reason,
         AuthFailure::TooMany(_) => "too many requests without a valid enrollment token, retry later",
     };
     let mut response = text_and_close(failure.status(), text);

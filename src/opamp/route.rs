@@ -1,5 +1,5 @@
-//! Routes a request to the polling or the WebSocket transport or to the receiver of telemetry, or rejects it
-//! (C-002 to C-009).
+//! Routes a request to the polling or the WebSocket transport, to the receiver of telemetry or to the issuer of
+//! credentials, or rejects it (C-002 to C-009).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use super::admission::Overloaded;
 use super::exchange::{AgentHandler, ClientInfo};
 use super::listener::HttpConnection;
-use super::{handshake, otlp, poll, reply, socket};
+use super::{handshake, issuance, otlp, poll, reply, socket};
 
 /// A header that only browsers send.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
@@ -56,15 +56,24 @@ pub(super) async fn respond<A: AgentHandler>(
         }
         return reply::text_and_close(StatusCode::NOT_FOUND, "agents connect at opamp.path");
     }
-    let token = match connection.shared.handler.authenticate(client, headers) {
-        Ok(token) => token,
+    if has_media_type(headers, ampora_credentials::issuance::CONTENT_TYPE) {
+        return Box::pin(issuance::respond(connection, client, request)).await;
+    }
+    let principal = match connection.shared.handler.authenticate(client, headers, connection.certified.as_ref()) {
+        Ok(principal) => principal,
         Err(failure) => {
             connection.refund();
             log_refusal(client, failure.log_text(headers));
             return reply::denied(failure);
         }
     };
-    let info = ClientInfo { client, connection: connection.number, token, server_url: connection.server_url(&request) };
+    let info = ClientInfo {
+        client,
+        connection: connection.number,
+        principal,
+        can_use_certificate: connection.can_use_certificate(headers),
+        server_url: connection.server_url(&request),
+    };
     let permit = match connection.permit(&info) {
         Ok(permit) => permit,
         Err(refusal) => {
@@ -145,7 +154,11 @@ pub fn is_from_browser(headers: &HeaderMap) -> bool {
 
 /// Whether the content type is protobuf, ignoring parameters and case (C-005).
 pub(super) fn is_protobuf(headers: &HeaderMap) -> bool {
+    has_media_type(headers, reply::PROTOBUF)
+}
+
+fn has_media_type(headers: &HeaderMap, wanted: &str) -> bool {
     let value = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let media_type = value.and_then(|value| value.split(';').next());
-    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(reply::PROTOBUF))
+    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(wanted))
 }

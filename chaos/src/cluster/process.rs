@@ -229,6 +229,7 @@ fn create_server(
             heartbeat_window_ms: 30_000,
             needs_token: false,
             agents_per_token_max: None,
+            ..AgentSettings::default()
         },
         changes,
         bodies: ReportedBodies::start(files)?,

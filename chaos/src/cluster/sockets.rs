@@ -17,7 +17,8 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
     let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         connection: number,
-        token: None,
+        can_use_certificate: false,
+        principal: None,
         server_url: None,
     });
     let stopping = server.tasks.stopping();

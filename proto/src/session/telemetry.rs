@@ -1,12 +1,12 @@
 //! Decides when to offer an agent a destination for its own telemetry, or to withdraw it. The module knows neither the
 //! URL nor the credential.
 //!
-//! Agents do not confirm such an offer, and a supervisor restarts its collector for each one that differs from the last.
-//! An offer is therefore made when the desired telemetry changes (C-198), in the same message as a configuration that is
+//! Supervisors do not confirm such an offer, and restart their collector for each one that differs from the last. An
+//! offer is therefore made when the desired telemetry changes (C-198), in the same message as a configuration that is
 //! due. It is repeated only if the agent may lack it (C-199):
 //!
 //! - the connection closed, or the agent repeated its message, before the agent sent another one;
-//! - the agent's process restarted;
+//! - the agent's process restarted, or it reports the hash of other settings;
 //! - the agent is offered a configuration, and has reported none.
 
 use super::Session;
@@ -81,6 +81,11 @@ impl Session {
     /// Sets the telemetry that the agent should send. Signals for which it lacks the capability are not offered (C-143).
     pub fn set_telemetry(&mut self, desired: Option<OwnTelemetry>) {
         self.telemetry.desired = desired;
+    }
+
+    /// Notes that the agent has reported other connection settings than those that it was offered (C-148).
+    pub fn doubt_telemetry(&mut self) {
+        self.telemetry.agent_forgot();
     }
 
     /// Returns the telemetry that the agent was offered last, unless that has been withdrawn.

@@ -110,7 +110,8 @@ mod tests {
             let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
                 client: CLIENT.into(),
                 connection: 1,
-                token: None,
+                can_use_certificate: false,
+                principal: None,
                 server_url: None,
             });
             assert!(!socket.may_wait());
@@ -144,7 +145,13 @@ mod tests {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);
-            let client = ClientInfo { client: CLIENT.into(), connection: 1, token: None, server_url: None };
+            let client = ClientInfo {
+                client: CLIENT.into(),
+                connection: 1,
+                can_use_certificate: false,
+                principal: None,
+                server_url: None,
+            };
             let mut socket = AgentEndpoint::new(server.clone()).connect(client);
             socket.message(heartbeat(1)).await;
             server.batches.set_paused(true);

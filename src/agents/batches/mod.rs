@@ -23,7 +23,7 @@ use ampora_raft::fleet::sizes::encoded_bytes;
 use ampora_raft::ids::{Epoch, Fence, InstanceUid, NodeId};
 use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::SessionOp;
-use ampora_raft::records::{AgentRecord, AgentUpdate, ReleaseReason, Transport};
+use ampora_raft::records::{AgentRecord, AgentUpdate, Principal, ReleaseReason, Transport};
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -188,17 +188,17 @@ impl Batcher {
         self.wake.notify_one();
     }
 
-    /// Queues the enrollment of an agent with a token.
+    /// Queues the enrollment of an agent with a token or credential.
     pub fn enroll(
         &self,
         uid: InstanceUid,
-        token: Arc<str>,
+        principal: Principal,
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        let consumer = Consumer::Token(token.clone());
+        let consumer = Consumer::Token(principal.account());
         self.push(QueuedOp {
-            op: SessionOp::Enroll { uid, token, per_token_max },
+            op: SessionOp::Enroll { uid, principal, per_token_max },
             consumer,
             outcome_sender: Some(sender),
         });
@@ -401,8 +401,8 @@ fn record_lag(due_at: Option<BootTime>, now: BootTime) {
 fn rows_of(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
-        SessionOp::Enroll { .. } => 2,
-        SessionOp::Rename { .. } => ROWS_PER_OP_MAX,
+        SessionOp::Enroll { principal: Principal::Token(_), .. } => 2,
+        SessionOp::Rename { .. } | SessionOp::Enroll { .. } => ROWS_PER_OP_MAX,
     }
 }
 

@@ -38,8 +38,13 @@ impl Poller {
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
         }
-        let client =
-            ClientInfo { client: IpAddr::V4(Ipv4Addr::LOCALHOST), connection: 1, token: None, server_url: None };
+        let client = ClientInfo {
+            client: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            connection: 1,
+            can_use_certificate: false,
+            principal: None,
+            server_url: None,
+        };
         let endpoint = AgentEndpoint::new(server.clone());
         let polled = endpoint.poll(client, message.encode_to_vec().into());
         let reply = polled.await.ok()?;
@@ -192,7 +197,7 @@ fn forwarded_poll_is_never_forwarded_again() {
         let nodes = TestNodes::start(1).await;
         let exchange = ForwardedPoll {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            token: None,
+            principal: None,
             headers: Vec::new(),
             body: wire::AgentToServer {
                 instance_uid: Bytes::copy_from_slice(new_poller().uid.as_bytes()),

@@ -16,22 +16,27 @@ use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_base::telemetry::refusals::log_refusal_with;
 use ampora_proto::frame::Incoming;
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Principal;
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
+use lru::LruCache;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use self::admissions::{Admissions, Decision, ForwardedMessage};
 pub(crate) use self::protocol::ConnectRequest;
-use super::enrollment;
 use super::server::AgentServer;
 use super::source::MessageSource;
+use super::{authentication, revocation};
 
 /// The time between two ticks of [`Admissions`].
 const TICK: Duration = Duration::from_secs(1);
 
 /// The retry delay for an agent that did not get its turn.
 const RETRY_AFTER_SECONDS: u64 = 5;
+
+/// The number of agents with a secret of their own that a socket remembers: twice as many as it can carry.
+const IDENTITIES_MAX: usize = 8_192;
 
 /// The state of a socket on which a gateway has asked whether an agent may connect.
 #[derive(Debug)]
@@ -41,8 +46,10 @@ pub(crate) struct Gateway {
     admissions: Admissions,
     /// The valid tokens that the gateway has forwarded.
     tokens: BTreeSet<Arc<str>>,
-    /// The token that was found for the last message.
-    pub(crate) last_token: Option<Arc<str>>,
+    /// The agents whose own secret the gateway has forwarded. A secret names its agent, so they need no turns.
+    identities: LruCache<InstanceUid, Principal>,
+    /// The [account](Principal::account) of the last message.
+    pub(crate) last_account: Option<Arc<str>>,
     ticks: Interval,
 }
 
@@ -50,7 +57,14 @@ impl Gateway {
     pub(crate) fn new(address: IpAddr) -> Box<Self> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Box::new(Self { address, admissions: Admissions::new(), tokens: BTreeSet::new(), last_token: None, ticks })
+        Box::new(Self {
+            address,
+            admissions: Admissions::new(),
+            tokens: BTreeSet::new(),
+            identities: LruCache::unbounded(),
+            last_account: None,
+            ticks,
+        })
     }
 
     /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] returns it.
@@ -69,12 +83,19 @@ impl Gateway {
             count_rejected(RejectReason::Auth);
             return refuse("it comes from a web page", StatusCode::FORBIDDEN, HeaderMap::new());
         }
-        let decision = match enrollment::authenticate(server, self.address, &headers) {
+        let decision = match authentication::authenticate(server, self.address, &headers, None) {
             Ok(None) => Decision::Admit,
-            Ok(Some(token)) => {
+            Ok(Some(Principal::Agent(identity))) => {
+                self.identities.put(identity.agent, Principal::Agent(identity));
+                if self.identities.len() > IDENTITIES_MAX {
+                    self.identities.pop_lru();
+                }
+                Decision::Admit
+            }
+            Ok(Some(Principal::Token(token))) => {
                 // A gateway cannot be told to drop one agent, so revoking any of its tokens closes the socket.
                 if self.tokens.insert(token.clone()) {
-                    enrollment::close_on_revocation(server, socket, &token);
+                    revocation::watch_socket(server, socket, &Principal::Token(token.clone()));
                 }
                 self.admissions.request(id, token)?
             }
@@ -85,32 +106,29 @@ impl Gateway {
         Some(encode_decision(id, decision))
     }
 
-    /// Returns the token with which an agent's message is served, or `None` if the gateway has not forwarded it.
-    pub(crate) fn token_for(
+    /// Returns the principal as which an agent's message is served, or `None` if the gateway has not forwarded it.
+    pub(crate) fn principal_for(
         &mut self,
         server: &AgentServer,
         incoming: &Incoming,
         attached_agents: usize,
-    ) -> Option<Arc<str>> {
+    ) -> Option<Principal> {
+        if let Some(principal) = self.identities.get(&incoming.uid) {
+            return Some(principal.clone());
+        }
         let view = server.consensus.view();
-        let bound_token = view.fleet.enrollment(incoming.uid).map(|enrollment| &enrollment.token);
         let message = ForwardedMessage {
             uid: incoming.uid,
             sequence: incoming.message.sequence_num,
             has_description: incoming.message.agent_description.is_some(),
-            bound_token: bound_token.filter(|token| view.fleet.enrollment_token(token).is_some()).cloned(),
+            bound_token: view.fleet.live_enrollment(incoming.uid).map(|enrollment| enrollment.token.clone()),
         };
-        self.admissions.token_for(message, attached_agents)
+        self.admissions.token_for(message, attached_agents).map(Principal::Token)
     }
 
     /// Records the uid under which the latest message was served.
     pub(crate) fn served_as(&mut self, uid: InstanceUid) {
         self.admissions.served_as(uid);
-    }
-
-    /// Iterates over the valid tokens that the gateway has forwarded.
-    pub(crate) fn tokens(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.tokens.iter()
     }
 
     /// Whether [`Self::take_answer`] has an answer to return.

@@ -1,11 +1,13 @@
 //! The credential with which one agent sends its own telemetry, and which is good for nothing else.
 //!
 //! It is [`PREFIX`], the agent's uid and a code, in hexadecimal. The code is computed from the cluster's key, the uid and
-//! the agent's enrollment token. Nothing is stored, and every node issues the same credential, also after a restore.
+//! the proof with which the agent connects. Nothing is stored, and every node issues the same credential, also after a
+//! restore.
 
 use ampora_base::access::secrets;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::{Principal, Proof};
 use bytes::Bytes;
 use memchr::memmem;
 use sha2::{Digest, Sha256};
@@ -16,29 +18,31 @@ const PREFIX: &str = "ampora_own_";
 /// The number of hexadecimal digits after the prefix: those of a uid and of a code.
 const DIGITS: usize = 2 * (16 + 32);
 
-/// Returns the credential for a connection that has presented the enrollment token with the id `token`, if any. If that
-/// token has just been revoked, so has the credential. It consists of letters, digits and `_`.
-pub(super) fn issue(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> String {
-    let code = fleet.meta().hash_key.telemetry_code(uid, enrollment(fleet, uid, token));
+/// Returns the credential for a connection that has authenticated as `principal`, if at all. If its proof has just been
+/// revoked, so has the credential. It consists of letters, digits and `_`.
+pub(super) fn issue(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> String {
+    let code = fleet.meta().hash_key.telemetry_code(uid, &basis(fleet, uid, principal));
     format!("{PREFIX}{}{}", uid.simple(), hex::encode(code))
 }
 
-/// Returns the agent that a credential belongs to, unless the agent was forgotten or its enrollment token revoked.
+/// Returns the agent that a credential belongs to, unless the agent was forgotten, or it or its proof was revoked.
 ///
-/// After a revocation, an agent looks as it did before its first enrollment. With `needs_token`, the credential from
-/// that time is therefore void. Without it, anybody can get an agent's credential by connecting under its uid.
+/// After the revocation of its token, an agent looks as it did before its first enrollment. With `needs_token`, the
+/// credential from that time is therefore void. Without it, anybody can get an agent's credential by connecting under
+/// its uid.
 pub(crate) fn verify(fleet: &Fleet, credential: &str, needs_token: bool) -> Option<InstanceUid> {
     let (uid, presented) = credential.strip_prefix(PREFIX)?.split_at_checked(32)?;
     let uid = InstanceUid::from_bytes(hex::FromHex::from_hex(uid).ok()?);
     let presented: [u8; 32] = hex::FromHex::from_hex(presented).ok()?;
-    let token = enrollment(fleet, uid, None);
-    let is_genuine = secrets::equal(&presented, &fleet.meta().hash_key.telemetry_code(uid, token));
-    (is_genuine && fleet.agent_record(uid).is_some() && !(needs_token && token.is_empty())).then_some(uid)
+    let mut bases = valid_bases(fleet, uid).peekable();
+    let without_proof = (bases.peek().is_none() && !needs_token).then(String::new);
+    let is_genuine = |basis: String| secrets::equal(&presented, &fleet.meta().hash_key.telemetry_code(uid, &basis));
+    (bases.chain(without_proof).any(is_genuine) && fleet.agent_record(uid).is_some()).then_some(uid)
 }
 
 /// Returns bytes that change whenever the result of [`issue`] does, and that tell nothing about it.
-pub(super) fn tag(fleet: &Fleet, uid: InstanceUid, token: Option<&str>) -> [u8; 4] {
-    let digest = Sha256::new().chain_update(uid.as_bytes()).chain_update(enrollment(fleet, uid, token)).finalize();
+pub(super) fn tag(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> [u8; 4] {
+    let digest = Sha256::new().chain_update(uid.as_bytes()).chain_update(basis(fleet, uid, principal)).finalize();
     digest.first_chunk().copied().unwrap_or_default()
 }
 
@@ -58,10 +62,25 @@ pub(crate) fn erase(message: Bytes) -> Bytes {
     erased.map_or(message, Bytes::from)
 }
 
-/// Returns the id of the presented token, or else of the agent's own; empty if it has none, or that was revoked.
-fn enrollment<'a>(fleet: &'a Fleet, uid: InstanceUid, presented: Option<&'a str>) -> &'a str {
-    let own = || fleet.enrollment_token(&fleet.enrollment(uid)?.token).map(|token| &*token.id);
-    presented.or_else(own).unwrap_or_default()
+/// Returns the name of the presented proof, or else of the agent's newest one; empty if it has no valid one.
+fn basis(fleet: &Fleet, uid: InstanceUid, presented: Option<&Principal>) -> String {
+    presented.map(|principal| name(&principal.proof())).or_else(|| valid_bases(fleet, uid).next()).unwrap_or_default()
+}
+
+/// Iterates over the names of the proofs that open the uid, newest first.
+fn valid_bases(fleet: &Fleet, uid: InstanceUid) -> impl Iterator<Item = String> {
+    let own = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs().cloned());
+    let shared = fleet.enrollment(uid).map(|enrollment| Proof::Token(enrollment.token.clone()));
+    own.chain(shared).filter(move |proof| fleet.opens(uid, proof)).map(|proof| name(&proof))
+}
+
+/// Names a proof. A renewed certificate has the same key, so its collector does not restart.
+fn name(proof: &Proof) -> String {
+    match proof {
+        Proof::Token(id) => id.to_string(),
+        Proof::Secret(hash) | Proof::Key(hash) => hex::encode(hash),
+        Proof::ForeignCertificate => "foreign certificate".to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -89,6 +108,8 @@ mod tests {
             hash: Sha256::digest(id).into(),
             uses: None,
             expires_at: None,
+            exchange_only: false,
+            exchanges: 0,
             expires_at_wall: None,
             labels: Vec::new(),
             created_at: WallTime::ZERO,
@@ -97,7 +118,7 @@ mod tests {
         operate(nodes, CreateEnrollmentToken { token }).await;
         let server = nodes.node(1);
         assert!(matches!(server.batches.enroll(UID, id.into(), None).await, Ok(OpOutcome::Done)));
-        issue(&server.consensus.view().fleet, UID, Some(id))
+        issue(&server.consensus.view().fleet, UID, Some(&id.into()))
     }
 
     #[test]
@@ -125,7 +146,7 @@ mod tests {
 
     #[test]
     fn another_uid_or_token_gives_another_tag() {
-        let of = |uid, token| tag(&Fleet::default(), InstanceUid::from_u128(uid), Some(token));
+        let of = |uid, token: &str| tag(&Fleet::default(), InstanceUid::from_u128(uid), Some(&token.into()));
         assert!(of(1, "a") != of(2, "a") && of(1, "a") != of(1, "b"));
     }
 

@@ -15,13 +15,12 @@ use ampora_raft::records::{ReleaseRef, TelemetryOffer};
 use bytes::Bytes;
 use memchr::memmem;
 use prost::Message as _;
-use sha2::{Digest, Sha256};
 
 use super::credential;
 use crate::agent::{Agent, ConnectionState};
-use crate::desired;
 use crate::server::AgentServer;
 use crate::source::MessageSource;
+use crate::{connection_settings, desired};
 
 /// Returns the telemetry that an agent should send while it is given `release`. An agent that is given nothing keeps
 /// sending its metrics, as it keeps its files.
@@ -36,7 +35,7 @@ pub(crate) fn desired(
         // Few agents have a stream, so only those need the current time.
         let stream = fleet.log_stream(uid, fleet.meta().fleet_time);
         OwnTelemetry {
-            credential_tag: credential::tag(fleet, uid, state.token.as_deref()),
+            credential_tag: credential::tag(fleet, uid, state.principal.as_ref()),
             has_logs: stream.is_some_and(|stream| server.consensus.fleet_time() < stream.until),
         }
     })
@@ -68,11 +67,11 @@ impl Destination {
     pub(crate) fn of(server: &AgentServer, source: &MessageSource, agent: &Agent, outgoing: &Outgoing) -> Self {
         let fleet = &server.consensus.view().fleet;
         let record = fleet.agent_record(agent.uid);
-        let token = agent.with(|state| state.token.clone());
+        let principal = agent.with(|state| state.principal.clone());
         let earlier = record.and_then(|record| record.course.telemetry.as_ref());
         // The holder of a revoked token may have chosen the earlier URL.
         let is_renewed =
-            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, token.as_deref()));
+            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
         let has_new_files = outgoing.offer.is_some_and(|hash| {
             let is_pushed = !outgoing.instruction_ids.is_empty();
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
@@ -81,7 +80,7 @@ impl Destination {
         let url = offered.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(offered).cloned();
         let own_address = || fleet.node(server.proposer.node).map_or("", |node| &node.opamp_address);
         let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
-        let credential = credential::issue(fleet, agent.uid, token.as_deref());
+        let credential = credential::issue(fleet, agent.uid, principal.as_ref());
         Self { has_moved: offered.is_some_and(|offered| *offered != url), url, credential }
     }
 
@@ -96,13 +95,13 @@ impl Destination {
         let reports_logs = agent.with(|state| state.session.capabilities()) & REPORTS_OWN_LOGS != 0;
         // An empty endpoint withdraws a signal. A supervisor takes an omitted signal as withdrawn too.
         let signal = |name, is_asked| if is_asked { self.settings(name) } else { Default::default() };
-        let mut offers = wire::ConnectionSettingsOffers {
+        let offers = wire::ConnectionSettingsOffers {
+            opamp: outgoing.message.connection_settings.take().and_then(|settings| settings.opamp),
             own_metrics: Some(signal("metrics", to.is_some())),
             own_logs: reports_logs.then(|| signal("logs", to.is_some_and(|to| to.has_logs))),
             ..Default::default()
         };
-        offers.hash = Sha256::digest(offers.encode_to_vec()).to_vec().into();
-        outgoing.message.connection_settings = Some(offers.into());
+        agent.with(|state| connection_settings::attach(state, &mut outgoing.message, offers));
         let OwnTelemetry { credential_tag, has_logs } = to?;
         Some(Arc::new(TelemetryOffer { url: Arc::clone(&self.url), credential_tag, has_logs }))
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Config,
+    Config, USUAL_HEARTBEAT_INTERVAL,
     problem::{ConfigProblem, SettingSource},
     sections::{JoinBy, TlsSection},
 };
@@ -49,7 +49,8 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
 /// Returns warnings about settings that are valid but probably unintended.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (interval, window) = (config.opamp.heartbeat_interval, config.opamp.heartbeat_window);
+    let interval = config.opamp.heartbeat_interval.unwrap_or(USUAL_HEARTBEAT_INTERVAL);
+    let window = config.opamp.heartbeat_window;
     if window <= interval {
         warnings.push(format!(
             "`opamp.heartbeat_window_seconds` is {}, not longer than the interval of {} seconds: \

@@ -51,15 +51,6 @@ macro_rules! section {
 }
 pub(super) use section;
 
-/// Whether a key is implemented.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeyStatus {
-    /// The key takes effect in this version.
-    Implemented,
-    /// The key is validated but has no effect yet. The loader warns if it is set.
-    Planned,
-}
-
 /// A key's value in a printable form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DisplayValue {
@@ -97,7 +88,6 @@ pub struct Key<T> {
     pub(super) if_unset: &'static str,
     /// The description, for the documentation. It is `None` for a key that names the file of a secret.
     pub(super) description: Option<&'static str>,
-    pub(super) status: KeyStatus,
     pub(super) set: Setter<T>,
     pub(super) get: Getter<T>,
 }
@@ -129,7 +119,6 @@ pub(super) fn field<S: 'static, T: 'static>(
         accepts: key.accepts,
         if_unset: key.if_unset,
         description: if key.name.is_empty() { Some(description.trim()) } else { key.description },
-        status: key.status,
         set: Box::new(move |parent, raw| (key.set)(field_mut(parent), raw)),
         get: Box::new(move |parent| (key.get)(field(parent))),
     };

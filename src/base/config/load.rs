@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Config, DisplayValue, KeyStatus,
+    Config, DisplayValue,
     combinations::{self, Origins},
     file,
     layer::{Layer, Setting},
@@ -138,9 +138,6 @@ fn build_config(merged: &BTreeMap<&'static str, Setting>, warnings: &mut Vec<Str
         }
         warnings.extend(readable_secret_warning(setting, &config));
         origins.insert(name, setting.origin.clone());
-        if setting.key.status == KeyStatus::Planned {
-            warnings.push(format!("{}: `{name}` is not supported yet and is ignored", setting.origin));
-        }
     }
     (config, origins)
 }

@@ -24,7 +24,7 @@ mod tests;
 pub use cluster_name::{UNNAMED_CLUSTER, check_cluster_name};
 
 pub use self::{
-    key::{ConfigKey, DisplayValue, KeyStatus},
+    key::{ConfigKey, DisplayValue},
     load::{Loaded, Sources, default_files, load},
     print::{format_key_reference, format_yaml},
     problem::{ConfigError, ConfigProblem, SettingSource},
@@ -33,7 +33,7 @@ pub use self::{
         AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
         HistorySection, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection, NodeSection,
         OidcSection, OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection,
-        check_issuer, is_protected, keys,
+        USUAL_HEARTBEAT_INTERVAL, check_issuer, is_protected, keys,
     },
     target::{TargetNode, locate_admin},
 };

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{
-    Config, KeyStatus, REDACTED,
+    Config, REDACTED,
     key::{ConfigKey, DisplayValue},
     sections,
 };
@@ -38,13 +38,9 @@ pub fn format_key_reference() -> String {
         let prefix = key.name.split('.').next().unwrap_or_default();
         if prefix != section {
             section = prefix;
-            let table_header = "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
+            let table_header = "| key | takes | default | meaning |\n|---|---|---|---|";
             push_line(&mut text, 0, &format!("\n### `{section}`\n\n{table_header}"));
         }
-        let takes_effect = match key.status {
-            KeyStatus::Implemented => "yes",
-            KeyStatus::Planned => "later",
-        };
         let default = match key.display(&defaults) {
             DisplayValue::Unset => key.if_unset.to_owned(),
             DisplayValue::Text(text) => text,
@@ -54,7 +50,7 @@ pub fn format_key_reference() -> String {
         };
         let file_description = || format!("File that holds `{}`.", key.name.trim_end_matches("_file"));
         let description = key.description.map_or_else(file_description, str::to_owned);
-        let line = format!("| `{}` | {} | {default} | {description} | {takes_effect} |", key.name, key.accepts);
+        let line = format!("| `{}` | {} | {default} | {description} |", key.name, key.accepts);
         push_line(&mut text, 0, &line);
     }
     text

@@ -7,7 +7,7 @@ use strum::VariantArray;
 
 use super::{
     Secret,
-    key::{DisplayValue, Getter, Key, KeyStatus},
+    key::{DisplayValue, Getter, Key},
     raw::{RawValue, Value},
 };
 
@@ -18,7 +18,6 @@ type Parser<T> = Box<dyn Fn(&RawValue) -> Result<T, String> + Send + Sync>;
 pub(super) struct Syntax<T> {
     accepts: String,
     if_unset: &'static str,
-    status: KeyStatus,
     parse: Parser<T>,
     display: Getter<T>,
 }
@@ -31,16 +30,15 @@ impl<T: 'static> Syntax<T> {
         display: impl Fn(&T) -> DisplayValue + Send + Sync + 'static,
     ) -> Self {
         let (parse, display) = (Box::new(parse), Box::new(display));
-        Self { accepts: accepts.into(), if_unset: "none", status: KeyStatus::Implemented, parse, display }
+        Self { accepts: accepts.into(), if_unset: "none", parse, display }
     }
 
     /// Allows the key to stay unset.
     pub(super) fn optional(self) -> Syntax<Option<T>> {
-        let Self { accepts, if_unset, status, parse, display } = self;
+        let Self { accepts, if_unset, parse, display } = self;
         Syntax {
             accepts,
             if_unset,
-            status,
             parse: Box::new(move |raw| parse(raw).map(Some)),
             display: Box::new(move |value| value.as_ref().map_or(DisplayValue::Unset, &display)),
         }
@@ -61,18 +59,13 @@ impl<T: 'static> Syntax<T> {
         let parse = self.parse;
         Self { parse: Box::new(move |raw| parse(raw).and_then(|value| check(&value).map(|()| value))), ..self }
     }
-
-    /// Marks the key as having no effect yet.
-    pub(super) fn planned(self) -> Self {
-        Self { status: KeyStatus::Planned, ..self }
-    }
 }
 
 /// Returns the one key that sets the whole value.
 impl<T: 'static> From<Syntax<T>> for Vec<Key<T>> {
-    fn from(Syntax { accepts, if_unset, status, parse, display }: Syntax<T>) -> Self {
+    fn from(Syntax { accepts, if_unset, parse, display }: Syntax<T>) -> Self {
         let set = Box::new(move |value: &mut T, raw: &RawValue| parse(raw).map(|parsed| *value = parsed));
-        vec![Key { name: String::new(), accepts, if_unset, description: None, status, set, get: display }]
+        vec![Key { name: String::new(), accepts, if_unset, description: None, set, get: display }]
     }
 }
 

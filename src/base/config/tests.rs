@@ -213,13 +213,6 @@ fn first_default_file_is_read_and_paths_are_relative_to_it() {
 }
 
 #[test]
-fn unimplemented_keys_cause_a_warning() {
-    let warning = warnings("opamp: {heartbeat_interval_seconds: 9, max_connections: 5}\n", &[]);
-    assert!(warning.ends_with("`opamp.heartbeat_interval_seconds` is not supported yet and is ignored"), "{warning}");
-    assert_eq!(warning.lines().count(), 1);
-}
-
-#[test]
 fn join_token_file_requires_a_join_address() {
     let refused = |set: &[&str], expected: &str| {
         let errors = problems("", &[], set).join("\n");

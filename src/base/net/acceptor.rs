@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use ipnet::IpNet;
+use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -50,6 +51,16 @@ pub struct AcceptedConnection {
     /// The client address: from the PROXY header if a trusted proxy sent one, otherwise the socket's remote address.
     /// `X-Forwarded-For` may override it for a request.
     pub client: IpAddr,
+}
+
+impl AcceptedConnection {
+    /// Returns the certificate chain whose key the client has; empty if it has presented none.
+    pub fn client_certificates(&self) -> &[CertificateDer<'static>] {
+        match &self.stream {
+            MaybeTlsStream::Left(_) => &[],
+            MaybeTlsStream::Right(tls) => tls.get_ref().1.peer_certificates().unwrap_or_default(),
+        }
+    }
 }
 
 /// The reason why a connection was not established.

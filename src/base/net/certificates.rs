@@ -76,12 +76,19 @@ enum ReloadResult {
 impl Certificates {
     /// Reads the certificates of a listener, or returns `None` if it has no TLS. Blocks.
     ///
+    /// With `asks_for_certificate`, clients may present a certificate although `client_ca_file` is not set.
+    ///
     /// # Errors
     /// Fails if the files cannot be read or are invalid.
-    pub fn load(listener: &'static str, tls: &TlsSection) -> Result<Option<Arc<Self>>, TlsError> {
-        let Some(files) = TlsFiles::of(listener, tls) else {
+    pub fn load(
+        listener: &'static str,
+        tls: &TlsSection,
+        asks_for_certificate: bool,
+    ) -> Result<Option<Arc<Self>>, TlsError> {
+        let Some(mut files) = TlsFiles::of(listener, tls) else {
             return Ok(None);
         };
+        files.asks_for_certificate = asks_for_certificate;
         let contents = files.read()?;
         let (server_config, validity) = files.server_config(&contents)?;
         let active_fingerprint = contents.fingerprint();

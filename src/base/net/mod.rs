@@ -5,6 +5,7 @@
 
 mod accept;
 mod acceptor;
+mod any_certificate;
 mod certificates;
 mod forwarded;
 pub mod limits;

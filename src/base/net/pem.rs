@@ -13,6 +13,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
+use super::any_certificate::AnyCertificate;
 use super::validity::Validity;
 use crate::config::TlsSection;
 
@@ -76,6 +77,8 @@ pub(super) struct TlsFiles {
     certificate: ConfiguredFile,
     key: ConfiguredFile,
     client_cas: Option<ConfiguredFile>,
+    /// Whether clients may present any certificate or none, unless `client_cas` demands one.
+    pub(super) asks_for_certificate: bool,
 }
 
 /// The contents of the TLS files.
@@ -96,6 +99,7 @@ impl TlsFiles {
             certificate: configured_file("cert_file", tls.cert_file.as_deref()?),
             key: configured_file("key_file", tls.key_file.as_deref()?),
             client_cas: (tls.client_ca_file.as_deref()).map(|path| configured_file("client_ca_file", path)),
+            asks_for_certificate: false,
         })
     }
 
@@ -127,6 +131,9 @@ impl TlsFiles {
         let builder = match (&self.client_cas, &contents.client_cas) {
             (Some(configured_file), Some(bytes)) => {
                 builder.with_client_cert_verifier(client_verifier(configured_file, bytes, provider)?)
+            }
+            (Some(_) | None, _) if self.asks_for_certificate => {
+                builder.with_client_cert_verifier(Arc::new(AnyCertificate(provider.signature_verification_algorithms)))
             }
             (Some(_) | None, _) => builder.with_no_client_auth(),
         };

@@ -112,6 +112,10 @@ pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
 /// Gauge, `listener`: the Unix time at which the certificate in use expires.
 pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
+/// Counter, `kind` (`secret`, `certificate`), `result` (`issued`, `refused`, `deferred`): requests for a credential.
+pub const CREDENTIAL_REQUESTS: &str = "ampora_agent_credential_requests_total";
+/// Gauge: connected agents whose certificate from the cluster has less than a quarter of its lifetime left.
+pub const CERTIFICATES_EXPIRING: &str = "ampora_agent_certificates_expiring";
 /// Counter, `listener`, `result` (`reloaded`, `refused`).
 pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
 /// Counter, `listener`: failed TLS handshakes.

@@ -223,8 +223,8 @@ pub struct MemberAddress {
 pub struct ForwardedPoll {
     /// The client address, as determined by the forwarding node.
     pub client: IpAddr,
-    /// The ID of the token that the agent presented.
-    pub token: Option<Arc<str>>,
+    /// The party as which the agent has authenticated; `None` if tokens are not required.
+    pub principal: Option<ampora_raft::records::Principal>,
     /// The headers that the owner needs: at most 16, and 16 KiB in total.
     pub headers: Vec<(Arc<str>, Bytes)>,
     /// The uncompressed message.

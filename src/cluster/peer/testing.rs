@@ -216,7 +216,7 @@ pub(super) async fn connected_pair() -> (TestPeer, TestPeer) {
 pub(super) fn forwarded_poll(body: &'static str) -> ForwardedPoll {
     ForwardedPoll {
         client: [192, 0, 2, 1].into(),
-        token: Some("t1".into()),
+        principal: Some("t1".into()),
         headers: vec![("accept-encoding".into(), Bytes::from_static(b"gzip"))],
         body: Bytes::from_static(body.as_bytes()),
     }

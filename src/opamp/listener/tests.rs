@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Principal;
 use bytes::Bytes;
 use futures_util::future::select_all;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
@@ -14,7 +15,8 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::exchange::{
-    AgentConnection, AuthFailure, CloseReason, ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
+    AgentConnection, AuthFailure, CloseReason, CredentialRequest, Denial, ExportKind, MalformedExport, MessageReply,
+    Push, RetryAfter,
 };
 use crate::reply::PROTOBUF;
 
@@ -33,8 +35,21 @@ enum NoSocket {}
 impl AgentHandler for HoldingHandler {
     type Connection = NoSocket;
 
-    fn authenticate(&self, _: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
-        Ok(headers[AUTHORIZATION].to_str().ok().map(Arc::from))
+    fn authenticate(
+        &self,
+        _: IpAddr,
+        headers: &HeaderMap,
+        _: Option<&Certified>,
+    ) -> Result<Option<Principal>, AuthFailure> {
+        Ok(headers[AUTHORIZATION].to_str().ok().map(Principal::from))
+    }
+
+    fn certify(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Certified {
+        unreachable!()
+    }
+
+    async fn issue(&self, _: CredentialRequest<'_>) -> Result<Bytes, Denial> {
+        unreachable!()
     }
 
     fn is_suspect(&self, _: IpAddr) -> bool {
@@ -46,7 +61,7 @@ impl AgentHandler for HoldingHandler {
     }
 
     async fn poll(&self, client: ClientInfo, bytes: Bytes) -> Result<MessageReply, RetryAfter> {
-        if client.token.as_deref() == Some(GREEDY) {
+        if client.principal == Some(GREEDY.into()) {
             self.is_released.clone().wait_for(|is_released| *is_released).await.map_err(|_| RetryAfter(1))?;
         }
         Ok(MessageReply { bytes, malformed: false })
@@ -106,6 +121,7 @@ async fn connect(handler: HoldingHandler, tasks: &Tasks) -> SendRequest<Full<Byt
         shared: Arc::new(OpampListener { multiplexed_polls, ..listener }),
         source_address: [127, 0, 0, 1].into(),
         number: 1,
+        certified: None,
         state: Mutex::new(state),
     });
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -12,8 +12,8 @@ use crate::config::{
     syntax::{Syntax, list, path, seconds, secret, text, whole},
 };
 
-/// The upper limit of `agents.forget_after_seconds`: ten years. A larger value is probably in the wrong unit.
-const FORGET_SECONDS_MAX: u64 = 315_360_000;
+/// The upper limit of the times in `agents.*`: ten years. A larger value is probably in the wrong unit.
+const AGENT_SECONDS_MAX: u64 = 315_360_000;
 
 /// The lower limit of `cluster.log_max_bytes`. The log is purged in chunks and must hold at least two chunks.
 const LOG_BYTES_MIN: u64 = 8 * 1024 * 1024;
@@ -41,8 +41,11 @@ section! {
         max_per_token: Option<u32> = Some(200_000) => whole("number", 1..=10_000_000).optional();
         /// Time after which a disconnected agent is removed; at most a day if it never had a configuration or a label.
         /// 0 disables removal.
-        forget_after as forget_after_seconds: Option<Duration> => seconds(0..=FORGET_SECONDS_MAX)
+        forget_after as forget_after_seconds: Option<Duration> => seconds(0..=AGENT_SECONDS_MAX)
             .or("604800 (agents that never had a configuration or a label: 86400)");
+        /// Lifetime of the certificates that the cluster issues to agents.
+        certificate_lifetime as certificate_lifetime_seconds: Duration = Duration::from_secs(30 * 86_400)
+            => seconds(1..=AGENT_SECONDS_MAX);
     }
 }
 

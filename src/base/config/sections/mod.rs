@@ -20,7 +20,7 @@ pub use self::{
     node::{LogFormat, LogSection, NodeSection},
     notifications::NotificationsSection,
     oidc::{OidcSection, check_issuer, is_protected},
-    opamp::{Auth, OpampSection},
+    opamp::{Auth, OpampSection, USUAL_HEARTBEAT_INTERVAL},
     secrets::SecretsSection,
 };
 use super::key::{ConfigKey, section};

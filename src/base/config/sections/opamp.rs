@@ -17,6 +17,9 @@ use crate::config::{
 /// Upper limit of `opamp.max_message_bytes`. Messages are held in memory in full.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
+/// The heartbeat interval that OpAMP recommends, and that agents use unless they are offered another.
+pub const USUAL_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+
 /// How clients authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "lowercase")]
@@ -44,12 +47,13 @@ section! {
         max_message_bytes: u64 = 10_485_760 => whole("bytes", 1024..=MESSAGE_BYTES_MAX);
         /// Silence after which an agent is shown as stale.
         heartbeat_window as heartbeat_window_seconds: Duration = Duration::from_secs(90) => seconds(1..=86_400);
-        /// Heartbeat interval offered to agents that support it. It grows with the fleet and is never 0.
-        heartbeat_interval as heartbeat_interval_seconds: Duration = Duration::from_secs(30)
-            => seconds(1..=3_600).planned();
-        /// Total heartbeat rate of this node's agents; the offered interval grows to stay under it.
-        heartbeat_budget_per_second: u32 = 2_000 => whole("number", 1..=1_000_000).planned();
-        /// Agent authentication: `token` requires an enrollment token, `open` accepts every agent.
+        /// Heartbeat interval offered to agents that report heartbeats.
+        heartbeat_interval as heartbeat_interval_seconds: Option<Duration> => seconds(1..=3_600)
+            .or("each agent's own, which is usually 30");
+        /// Total heartbeat rate of this node's agents. To stay under it, the node offers a longer interval, of at most
+        /// two thirds of `heartbeat_window_seconds`.
+        heartbeat_budget_per_second: u32 = 2_000 => whole("number", 1..=1_000_000);
+        /// Agent authentication: `token` requires an enrollment token or a credential, `open` accepts every agent.
         auth: Option<Auth> => choice().or("`open` on loopback, otherwise required");
         /// TLS settings.
         tls: TlsSection => TlsSection::keys();

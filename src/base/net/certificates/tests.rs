@@ -12,7 +12,7 @@ struct WatchedFiles {
 
 impl WatchedFiles {
     fn start(tls_dir: TlsDir) -> Self {
-        let certificates = Certificates::load("opamp", &tls_dir.settings()).unwrap();
+        let certificates = Certificates::load("opamp", &tls_dir.settings(), false).unwrap();
         Self { certificates: certificates.unwrap(), tls_dir }
     }
 
@@ -108,7 +108,7 @@ fn client_cas_are_reloaded() {
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
     tls_dir.write("ca.pem", &authority.pem);
     let tls = TlsSection { client_ca_file: Some(tls_dir.path("ca.pem")), ..tls_dir.settings() };
-    let certificates = Certificates::load("admin", &tls).unwrap().unwrap();
+    let certificates = Certificates::load("admin", &tls, false).unwrap().unwrap();
     tls_dir.write("ca.pem", TestCa::new().pem);
     assert_eq!(certificates.reload(true), ReloadResult::Loaded);
 }

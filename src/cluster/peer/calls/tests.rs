@@ -27,7 +27,7 @@ fn sample_calls() -> [PeerCall; 13] {
     };
     let poll = ForwardedPoll {
         client: [192, 0, 2, 1].into(),
-        token: None,
+        principal: None,
         headers: vec![("h".into(), Bytes::from_static(b"v"))],
         body: Bytes::from_static(b"body"),
     };
