@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::paging::PageQuery;
 
@@ -14,7 +14,7 @@ endpoints! {
     /// Create an enrollment token
     CREATE_ENROLLMENT_TOKEN = POST "/api/v1/enrollment-tokens" body(NewEnrollmentToken) -> EnrollmentToken;
     /// Revoke an enrollment token
-    DELETE_ENROLLMENT_TOKEN = DELETE "/api/v1/enrollment-tokens/{id}";
+    DELETE_ENROLLMENT_TOKEN = DELETE "/api/v1/enrollment-tokens/{id}" query(RevokeQuery);
 }
 
 named_enum! {
@@ -35,6 +35,9 @@ pub struct NewEnrollmentToken {
     /// Maximum number of distinct agents that may enroll. Unlimited by default.
     #[schema(minimum = 1)]
     pub uses: Option<u32>,
+    /// Whether the token only serves `ampora enroll`, which exchanges it for a credential, and opens no connection.
+    #[serde(default)]
+    pub exchange_only: bool,
     /// Seconds after which no new agent may enroll. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
     pub ttl_seconds: Option<u64>,
@@ -43,6 +46,14 @@ pub struct NewEnrollmentToken {
     /// The team of the agents that enroll with this token. Defaults to the caller's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<Arc<str>>,
+}
+
+/// The query of `DELETE /enrollment-tokens/{id}`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeQuery {
+    /// Also revokes the agents that have exchanged the token for a credential, even if the token is gone already.
+    pub with_agents: Option<bool>,
 }
 
 /// A page of enrollment tokens, sorted by ID.
@@ -59,6 +70,8 @@ pub struct EnrollmentToken {
     pub created_at: String,
     /// The name of the creator's token.
     pub created_by: Arc<str>,
+    /// Whether the token only serves `ampora enroll`, and opens no connection.
+    pub exchange_only: bool,
     pub expires_at: Option<String>,
     pub id: Arc<str>,
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
@@ -68,7 +81,7 @@ pub struct EnrollmentToken {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,
-    /// The number of agents enrolled with this token.
+    /// The number of agents that are enrolled with this token, or have exchanged it.
     pub used: u32,
     pub uses: Option<u32>,
     /// The team that owns it. Omitted if there is none.

@@ -35,14 +35,15 @@ pub struct Onboarding {
     pub at: String,
     /// The WebSocket URL for agents.
     pub endpoint: String,
-    /// Whether agents need an enrollment token. If so, `{{token}}` marks its place in the steps.
+    /// Whether the steps need an enrollment token. If so, `{{token}}` marks its place in them.
     pub needs_token: bool,
     /// A reason why the agent might not reach the endpoint.
     pub note: Option<String>,
     pub steps: Vec<OnboardingStep>,
-    /// The `ttl_seconds` of a suitable enrollment token. It is null if new agents of this kind can appear at any time,
-    /// so that the token must not expire. Only an administrator can create such a token.
-    pub token_ttl_seconds: Option<u64>,
+    /// The `exchange_only` of a suitable enrollment token.
+    pub token_exchange_only: bool,
+    /// Its `ttl_seconds`.
+    pub token_ttl_seconds: u64,
 }
 
 /// A file to save or a command to run.

@@ -69,6 +69,8 @@ codes! {
     AgentConnected = "agent_connected", CONFLICT, false, "the agent is not disconnected";
     /// No agent has this UID.
     AgentNotFound = "agent_not_found", NOT_FOUND, false, "no such agent";
+    /// `opamp.auth` is `open`, so the node could not keep a revoked agent out.
+    AgentsOpen = "agents_open", CONFLICT, false, "agents do not authenticate";
     /// The node already belongs to a cluster with other members.
     AlreadyMember = "already_member", CONFLICT, false, "the node is already a member";
     /// A group demands approval of what the request would do. Only a change can be requested.
@@ -95,6 +97,8 @@ codes! {
     /// An empty configuration leaves collectors without pipelines, so it must be allowed
     /// with `allow_empty`.
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
+    /// No enrollment rule has this name.
+    EnrollmentRuleNotFound = "enrollment_rule_not_found", NOT_FOUND, false, "no such enrollment rule";
     /// The caller's role or team does not allow this.
     Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";
     /// The rollout was paused because too many agents failed, became unhealthy or disconnected. Resume it or roll it

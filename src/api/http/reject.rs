@@ -22,6 +22,7 @@ impl From<Rejection> for Problem {
             | Rejection::JoinTokenUnknown
             | Rejection::JoinTokenExpired
             | Rejection::JoinTokenSpent
+            | Rejection::NotEnrolled(_)
             | Rejection::NodeIdTaken(_)
             | Rejection::PeerKeyTaken(_) => Code::Internal,
             Rejection::UnknownNode(_) => Code::NodeNotFound,
@@ -67,6 +68,7 @@ impl From<Rejection> for Problem {
             Rejection::UnknownNotification(_) => Code::NotificationNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
+            Rejection::UnknownEnrollmentRule(_) => Code::EnrollmentRuleNotFound,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,
             Rejection::TeamInUse(..) => Code::TeamInUse,
             Rejection::NameTaken(_) | Rejection::TeamRemains(_) => Code::NameTaken,

@@ -19,6 +19,8 @@ pub struct Settings {
     pub event_batch_interval: Duration,
     /// Whether `opamp.auth` is `token`, in which case agents enroll and get labels from their tokens.
     pub agents_enroll: bool,
+    /// `agents.certificate_lifetime_seconds`.
+    pub certificate_lifetime_ms: u64,
     /// `dispatch.ownership_ttl_seconds`.
     pub ownership_ttl_ms: u64,
     /// The age at which the last backup is considered too old; `None` if no backups are scheduled.
@@ -55,6 +57,7 @@ impl Default for Settings {
             cluster_name: None,
             event_batch_interval: Duration::from_millis(250),
             agents_enroll: false,
+            certificate_lifetime_ms: 30 * 86_400_000,
             ownership_ttl_ms: 10_000,
             backup_age_max: None,
             voters_max: 5,

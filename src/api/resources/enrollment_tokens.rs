@@ -6,14 +6,14 @@ use std::sync::Arc;
 use ampora_base::access::secrets;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::limits::{
-    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
-    TOKEN_USES_MAX,
+    REVOCATIONS_STEP, SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
+    SERVER_LABELS_MAX, TOKEN_USES_MAX,
 };
-use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken};
+use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, RevokeAgents};
 use ampora_raft::records::{EnrollmentToken, Role, TEAM_LABEL};
 use ampora_rest::enrollment_tokens::{
     self as rest, CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenList, EnrollmentTokenState,
-    LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
+    LIST_ENROLLMENT_TOKENS, NewEnrollmentToken, RevokeQuery,
 };
 use ampora_rest::paging::PageQuery;
 use axum::Json;
@@ -30,6 +30,7 @@ use crate::http::paging::{PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, OPERATOR, Route};
+use crate::resources::agents::credential::require_authentication;
 use crate::resources::tokens::{TokenExpiry, validate_token_name};
 
 /// Labels as they are stored: pairs of key and value, sorted by key.
@@ -57,9 +58,12 @@ fn routes() -> Vec<Route> {
             .example(json!({"name": "factory", "uses": 100, "ttl_seconds": 86400, "labels": {"env": "prod"}}))
             .returns(201, "The token"),
         Route::write(DELETE_ENROLLMENT_TOKEN, ADMIN, delete)
-            .description("Immediately disconnects all agents that enrolled with the token.")
+            .description(
+                "Immediately disconnects the agents that connect with the token. Those that have exchanged it keep \
+                 their credentials, unless `with_agents` is set.",
+            )
             .returns(204, "The token was revoked")
-            .errors(&[Code::TokenNotFound]),
+            .errors(&[Code::AgentsOpen, Code::TokenNotFound]),
     ]
 }
 
@@ -96,25 +100,17 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
             format_args!("uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
         ));
     }
-    let mut labels = form.labels.unwrap_or_default();
-    if let Some(team) = &form.team
-        && labels.insert(TEAM_LABEL.to_owned(), team.to_string()).is_some_and(|other| *other != **team)
-    {
-        return Err(Problem::at(
-            Code::ValidationFailed,
-            "/team",
-            format_args!("the label {TEAM_LABEL} names another team"),
-        ));
-    }
     let (secret, id) = generate_secret(&api);
     let token = EnrollmentToken {
         id: id.clone(),
         name: validate_token_name(&form.name)?,
         hash: secrets::hash(&secret),
         uses: form.uses,
+        exchange_only: form.exchange_only,
+        exchanges: 0,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
-        labels: validate_labels(labels)?,
+        labels: validate_labels(form.labels.unwrap_or_default(), form.team.as_ref())?,
         created_at: now.wall_time,
         created_by: write.origin.actor.clone(),
     };
@@ -131,22 +127,49 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
 async fn delete(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<RevokeQuery>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = DeleteEnrollmentToken { id: id.into() };
-    write.propose(&api, proposal).await?;
+    let (id, with_agents) = (Arc::<str>::from(id), query.with_agents.unwrap_or_default());
+    if with_agents {
+        require_authentication(&api)?;
+    }
+    let deleted = write.propose(&api, DeleteEnrollmentToken { id: id.clone() }).await;
+    if !with_agents || deleted.as_ref().is_err_and(|problem| problem.code() != Code::TokenNotFound) {
+        return deleted.map(|()| StatusCode::NO_CONTENT);
+    }
+    // No exchange can follow the deletion, so this list is complete.
+    api.backend.read_barrier().await?;
+    let fleet = api.backend.view().fleet;
+    let exchanged = fleet.credentials().filter(|it| it.source.token() == Some(&id) && it.revoked_at.is_none());
+    let agents: Vec<_> = exchanged.map(|credential| credential.agent).collect();
+    if agents.is_empty() {
+        deleted?;
+    }
+    for step in agents.chunks(REVOCATIONS_STEP) {
+        write.submit_audited_step(&api, RevokeAgents { agents: step.to_vec() }.into()).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Validates the server labels of a token and returns them sorted by key.
-fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
+/// Validates the server labels of a token or rule, and returns them sorted by key, with the label for its team.
+pub(super) fn validate_labels(
+    mut requested: BTreeMap<String, String>,
+    team: Option<&Arc<str>>,
+) -> Result<Labels, Problem> {
+    if let Some(team) = team
+        && requested.insert(TEAM_LABEL.to_owned(), team.to_string()).is_some_and(|other| *other != **team)
+    {
+        let detail = format_args!("the label {TEAM_LABEL} names another team");
+        return Err(Problem::at(Code::ValidationFailed, "/team", detail));
+    }
     let bytes: usize = requested.iter().map(|(key, value)| key.len() + value.len()).sum();
     if requested.len() > SERVER_LABELS_MAX || bytes > SERVER_LABELS_BYTES_MAX {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/labels",
             format_args!(
-                "a token may have at most {SERVER_LABELS_MAX} labels of {SERVER_LABELS_BYTES_MAX} \
+                "there may be at most {SERVER_LABELS_MAX} labels of {SERVER_LABELS_BYTES_MAX} \
                  bytes in total"
             ),
         ));
@@ -171,7 +194,7 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
 }
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentToken {
-    let used = view.fleet.enrolled_agent_count(&token.id);
+    let used = view.fleet.used_count(token);
     let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_time)) {
         EnrollmentTokenState::Expired
     } else if token.uses.is_some_and(|uses| used >= uses) {
@@ -182,6 +205,7 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
     rest::EnrollmentToken {
         created_at: rfc3339(token.created_at),
         created_by: token.created_by.clone(),
+        exchange_only: token.exchange_only,
         expires_at: token.expires_at_wall.map(rfc3339),
         id: token.id.clone(),
         labels: token.labels.iter().cloned().collect(),

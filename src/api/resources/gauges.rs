@@ -45,6 +45,7 @@ struct GaugeCounts {
     disconnected: u32,
     unhealthy: u32,
     quarantined_groups: u32,
+    expiring_certificates: u32,
     websocket_sessions: u32,
     http_sessions: u32,
     // The remaining fields count the agents by configuration status. Disconnected agents count as `offline`.
@@ -140,6 +141,7 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
         quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()
     };
+    let soon = api.backend.now().wall_time + api.settings.certificate_lifetime_ms / 4;
     let mut after = None;
     loop {
         let stride = fleet.agent_records(after).take(STRIDE);
@@ -147,6 +149,11 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
         for record in stride {
             after = Some(record.uid);
             count_agent(&mut counts, record, &presenter, (fleet, local_node));
+            let expires_at =
+                fleet.credential(record.uid).filter(|it| it.revoked_at.is_none()).and_then(|it| it.expires_at);
+            // A host that is switched off renews its certificate when it starts.
+            let is_expiring = expires_at.is_some_and(|at| at < soon) && fleet.valid_session(record).is_some();
+            counts.expiring_certificates += u32::from(is_expiring);
         }
         if after == previous {
             return counts;
@@ -220,6 +227,7 @@ fn set_agent_gauges(counts: &GaugeCounts) {
     ] {
         metrics::gauge!(names::AGENTS_CONFIG, "status" => status).set(f64::from(count));
     }
+    metrics::gauge!(names::CERTIFICATES_EXPIRING).set(f64::from(counts.expiring_certificates));
     metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
     metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined_groups));
 }

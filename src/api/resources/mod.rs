@@ -4,12 +4,14 @@ pub(crate) mod activity;
 pub(crate) mod agents;
 pub(crate) mod apply;
 pub(crate) mod audit;
+pub(crate) mod authorities;
 pub(crate) mod backup_age;
 pub(crate) mod capacity;
 pub(crate) mod change_requests;
 pub(crate) mod cluster;
 pub(crate) mod configurations;
 pub(crate) mod dispatches;
+pub(crate) mod enrollment_rules;
 pub(crate) mod enrollment_tokens;
 pub(crate) mod events;
 pub(crate) mod flow;
@@ -50,6 +52,8 @@ pub(crate) const ALL: &[Resource] = &[
     people::RESOURCE,
     tokens::RESOURCE,
     enrollment_tokens::RESOURCE,
+    enrollment_rules::RESOURCE,
+    authorities::RESOURCE,
     onboarding::RESOURCE,
     session::RESOURCE,
     probes::RESOURCE,

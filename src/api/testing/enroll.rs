@@ -17,13 +17,15 @@ impl TestApp {
             hash: [9; 32],
             uses: None,
             expires_at: None,
+            exchange_only: false,
+            exchanges: 0,
             expires_at_wall: None,
             labels: labels.map(|(key, value)| ((*key).into(), (*value).into())).collect(),
             created_at: WALL_TIME,
             created_by: "".into(),
         };
         self.apply(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));
-        let enrolled = self.batch(SessionOp::Enroll { uid, token: "edge".into(), per_token_max: None });
+        let enrolled = self.batch(SessionOp::Enroll { uid, principal: "edge".into(), per_token_max: None });
         assert_eq!(enrolled, OpOutcome::Done);
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::{AgentState, ConfigCondition, ConfigStatus, Transport};
+use super::{AgentCredential, AgentState, ConfigCondition, ConfigStatus, Transport};
 use crate::OrOther;
 use crate::changes::{Effect, WouldChange};
 use crate::groups::write_version;
@@ -40,8 +40,11 @@ pub struct Agent {
     pub labels_cut: Vec<Arc<str>>,
     /// Labels set by operators or the enrollment token. They override reported labels.
     pub server_labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// The server labels from the enrollment token. They cannot be changed while the token exists.
+    /// The server labels from the enrollment token or rule. They cannot be changed while the agent uses that token, or
+    /// a credential from it.
     pub token_labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// The credential with which the agent connects; null if it has none.
+    pub credential: Option<AgentCredential>,
     /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
     pub capabilities: Vec<String>,
     pub custom_capabilities: Vec<Arc<str>>,

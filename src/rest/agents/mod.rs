@@ -1,6 +1,7 @@
 //! `/agents`: the agents of the fleet, and what they have reported.
 
 mod agent;
+mod credential;
 mod desired;
 mod history;
 mod list;
@@ -8,6 +9,7 @@ mod reports;
 mod states;
 
 pub use self::agent::*;
+pub use self::credential::*;
 pub use self::desired::*;
 pub use self::history::*;
 pub use self::list::*;
@@ -25,6 +27,10 @@ endpoints! {
     SHOW_AGENT = GET "/api/v1/agents/{uid}" -> Agent;
     /// Forget an agent
     FORGET_AGENT = DELETE "/api/v1/agents/{uid}";
+    /// Revoke an agent
+    REVOKE_AGENT = POST "/api/v1/agents/{uid}/revoke" -> AgentCredential;
+    /// Remove the credential of an agent, so that its uid can enroll again
+    RESET_CREDENTIAL = DELETE "/api/v1/agents/{uid}/credential";
     /// Get the effective configuration of an agent
     SHOW_EFFECTIVE_CONFIG = GET "/api/v1/agents/{uid}/effective-config" query(BodyQuery) -> EffectiveConfig;
     /// Get the configuration that an agent should run, with the origin of each line

@@ -6,6 +6,7 @@ mod body_tests;
 mod counts;
 #[cfg(test)]
 mod course_tests;
+pub(crate) mod credential;
 mod desired_config;
 pub(super) mod failure;
 pub(crate) mod faults;
@@ -55,7 +56,7 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "agents",
     text: "Agents, their reports and their configuration state.",
-    team_routes: &[routes, super::flow::routes, super::summary::routes, super::events::routes],
+    team_routes: &[routes, credential::routes, super::flow::routes, super::summary::routes, super::events::routes],
     routes: &[],
     parameters: &[PathParameter {
         place: "{uid}",

@@ -14,8 +14,8 @@ use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, AgentS
 use ampora_view::names::{status_name, transport_name};
 use ampora_view::redact;
 
-use super::failure;
 use super::faults::FaultCache;
+use super::{credential, failure};
 use crate::Api;
 use crate::http::backend::{LastSeen, Presence, View};
 
@@ -104,6 +104,7 @@ impl<'a> AgentPresenter<'a> {
             labels_cut: description.cut_keys().cloned().collect(),
             server_labels: record.server_labels.iter().cloned().collect(),
             token_labels: self.token_labels(record),
+            credential: credential::describe(&self.view.fleet, record.uid, self.api.backend.now().wall_time),
             capabilities: capability_names(record.capabilities),
             custom_capabilities: record.custom_capability_names().cloned().collect(),
             custom_capabilities_truncated: record.has_more_custom_capabilities(),

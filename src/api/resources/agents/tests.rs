@@ -146,6 +146,7 @@ async fn agent_response_has_every_documented_field() {
         "labels_cut": [],
         "server_labels": {},
         "token_labels": {},
+        "credential": null,
         "capabilities": [
             "ReportsStatus", "AcceptsRemoteConfig", "ReportsEffectiveConfig", "AcceptsRestartCommand",
             "ReportsHealth", "ReportsRemoteConfig"

@@ -68,9 +68,9 @@ fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
-/// their enrollment token. Viewers do not get the names of the tokens.
+/// their enrollment token or rule. Viewers do not get the names of those.
 fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<String> {
-    let mut tokens = fleet.enrollment_tokens(None).peekable();
+    let mut tokens = fleet.accounts().peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {
         return Some(
             "any agent can join this group by reporting matching labels: to prevent that, create enrollment tokens \
@@ -79,10 +79,11 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
         );
     }
     // The tokens whose labels do not decide whether an agent matches the selector.
-    let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(&token.labels));
+    let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(token.labels));
     let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
-    listed.sort_by(|a, b| a.name.cmp(&b.name));
-    let names: Vec<&str> = listed.iter().map(|token| &*token.name).collect();
+    listed.sort_by_key(|token| token.name);
+    let names: Vec<_> =
+        listed.iter().map(|it| format!("{}{}", it.name, if it.is_rule { " (a rule)" } else { "" })).collect();
     let suffix = if permissive.next().is_some() { " and others" } else { "" };
     let which = match role {
         Role::Viewer => "at least one enrollment token".to_owned(),

@@ -11,6 +11,7 @@ use axum::Json;
 use axum::extract::State;
 use serde_json::json;
 
+use super::enrollment_tokens::OPERATOR_TTL_SECONDS_MAX;
 use crate::Api;
 use crate::http::browser::RequestedUrl;
 use crate::http::extract::{PathParams, QueryParams};
@@ -57,29 +58,42 @@ async fn show(
     let is_tls = api.settings.opamp_tls || address.ends_with(":443");
     let scheme = if is_tls { "wss" } else { "ws" };
     let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
-    let needs_token = api.settings.agents_enroll;
-    let steps = texts::steps(kind).iter().map(|&(title, text)| {
+    let needs_token = api.settings.agents_enroll && kind != AgentKind::Kubernetes;
+    let label_options: String = labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))).collect();
+    let team_option = view.fleet.scope().map(|team| option("team", team)).unwrap_or_default();
+    let steps = texts::steps(kind, api.settings.agents_enroll).iter().map(|&(title, text)| {
         let lines = text.split_inclusive('\n').filter(|line| needs_token || !line.contains("{{token}}"));
-        // The labels are inserted as JSON, which is valid YAML and escapes any special characters.
         let text = lines
             .collect::<String>()
             .replace("{{endpoint}}", &endpoint)
             .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
             .replace("{{insecure}}", &(!is_tls).to_string())
-            .replace("{{labels}}", &serde_json::json!(labels).to_string());
+            .replace("{{team_option}}", &team_option);
+        // JSON is valid YAML. Only one replacement applies, so that neither finds a placeholder in a label.
+        let text = if text.contains("{{labels}}") {
+            text.replace("{{labels}}", &json!(labels).to_string())
+        } else {
+            text.replace("{{label_options}}", &label_options)
+        };
         OnboardingStep { text, title: title.to_owned() }
     });
     let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-    let team_note = (!needs_token && api.team().is_some()).then_some(NO_TEAM_NOTE);
+    let team_note = (!api.settings.agents_enroll && api.team().is_some()).then_some(NO_TEAM_NOTE);
     Ok(Json(Onboarding {
         about: texts::about(kind).to_owned(),
         at: rfc3339(api.backend.now().wall_time),
         steps: steps.collect(),
         endpoint,
         needs_token,
-        token_ttl_seconds: texts::token_ttl_seconds(kind),
+        token_exchange_only: kind == AgentKind::Supervisor,
+        token_ttl_seconds: OPERATOR_TTL_SECONDS_MAX,
         note: team_note.or(is_loopback.then_some(LOOPBACK_NOTE)).map(str::to_owned),
     }))
+}
+
+/// Returns an option of a command, with a space before it and its value quoted for the shell.
+fn option(name: &str, value: &str) -> String {
+    format!(" --{name}='{}'", value.replace('\'', r"'\''"))
 }
 
 /// Replaces a wildcard listen address with the host at which the client reached this node.
@@ -106,11 +120,18 @@ mod tests {
             for kind in ["supervisor", "extension", "kubernetes", "client"] {
                 let path = format!("/onboarding/{kind}?labels=%7B%22site%22:%22oslo%22%7D");
                 let steps = app.get(&path).await.ok(200)["steps"].to_string();
-                assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && steps.contains("oslo"), "{steps}");
-                assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll));
+                // The token of a supervisor carries the labels.
+                let has_labels = steps.contains("oslo") || agents_enroll && kind == "supervisor";
+                assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && has_labels, "{steps}");
+                assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll && kind != "kubernetes"));
             }
             app.get("/onboarding/other").await.problem(400, "invalid_parameter");
         }
+    }
+
+    #[test]
+    fn a_label_cannot_leave_its_quotes() {
+        assert_eq!(super::option("label", "a=it's $(b)"), r" --label='a=it'\''s $(b)'");
     }
 
     #[test]

@@ -2,19 +2,28 @@
 
 use ampora_rest::onboarding::AgentKind;
 
-use crate::resources::enrollment_tokens::OPERATOR_TTL_SECONDS_MAX;
+const ENROLL_TITLE: &str = "Run on each host; add --take-over to keep the pipelines of a collector that runs there";
 
-const SUPERVISOR_CONFIG: &str = include_str!("supervisor.yaml");
+/// `echo` is built into the shell, so the token appears in no list of processes.
+const ENROLL_WITH_TOKEN: &str = "echo {{token}} | sudo ampora enroll --url {{endpoint}} --token-file - --install";
 
-const START_COMMANDS: &str = "\
-sudo install -d -m 700 -o \"$(id -un)\" /var/lib/otelcol/supervisor
-opampsupervisor --config supervisor.yaml";
+const ENROLL_WITHOUT_TOKEN: &str = "sudo ampora enroll --url {{endpoint}}{{label_options}} --install";
+
+const RULE_COMMAND: &str = "\
+cluster=$(kubectl get namespace kube-system -o 'jsonpath={.metadata.uid}')
+issuer=$(kubectl get --raw /.well-known/openid-configuration | jq -r .issuer)
+kubectl get --raw /openid/v1/jwks | ampora enrollment rules put \"k8s-$cluster\" --keys - \\
+  --issuer \"$issuer\" --audience ampora --identity kubernetes.io.node.name \\
+  --claim sub=system:serviceaccount:collectors:collector{{team_option}}{{label_options}}";
 
 /// Without `instance_uid`, the extension is a new agent after each restart, and an expired token admits no new agents.
 /// The UID is not part of the text, because one text serves many hosts. The extension refuses a line break after it.
 const CREATE_UID_COMMANDS: &str = "\
 file=/etc/otelcol-contrib/instance-uid
 test -s $file || tr -d '\\n' </proc/sys/kernel/random/uuid | sudo install -m 644 /dev/stdin $file";
+
+const ADOPT_TITLE: &str =
+    "After --take-over, adopt and assign that configuration, then remove config_files on the host";
 
 const ADOPT_COMMANDS: &str = "\
 ampora agents adopt AGENT edge
@@ -27,7 +36,6 @@ COPY --from=collector /otelcol-contrib /usr/bin/otelcol-contrib";
 
 const DEPLOY_COMMANDS: &str = "\
 docker build --push -t YOUR_REGISTRY/collector .
-kubectl create secret generic supervisor --from-file supervisor.yaml
 kubectl apply -f collector.yaml";
 
 const CLIENT_SETTINGS: &str = "\
@@ -37,26 +45,20 @@ header       Authorization: Bearer {{token}}
 attributes   {{labels}}
 instance UID generated once for each instance, and stored";
 
-/// Returns how long the enrollment token should admit new agents, or `None` for ever. Known agents are not affected.
-pub(super) fn token_ttl_seconds(kind: AgentKind) -> Option<u64> {
-    match kind {
-        AgentKind::Supervisor | AgentKind::Extension | AgentKind::Client => Some(OPERATOR_TTL_SECONDS_MAX),
-        // Kubernetes adds pods and replaces volumes at any time, and each of them is a new agent.
-        AgentKind::Kubernetes => None,
-    }
-}
-
 /// Returns a short introduction to this kind of agent.
 pub(super) fn about(kind: AgentKind) -> &'static str {
     match kind {
         AgentKind::Supervisor => {
             "The OpAMP supervisor runs a collector, so that Ampora can configure and restart it. \
-             Get it from github.com/open-telemetry/opentelemetry-collector-releases."
+             The host needs ampora, and both programs from github.com/open-telemetry/opentelemetry-collector-releases."
         }
         AgentKind::Extension => {
             "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
         }
-        AgentKind::Kubernetes => "Each pod runs a supervisor with its collector, and keeps its identity on a volume.",
+        AgentKind::Kubernetes => {
+            "Each pod enrolls with the token of its service account, and each Kubernetes node keeps one identity. \
+             It needs Kubernetes 1.32 or later."
+        }
         AgentKind::Client => {
             "Any OpAMP client library can connect. The agent must send a description and keep its instance UID. \
              A library that cannot keep it, such as that for Python, needs a token from `ampora enrollment create`."
@@ -65,26 +67,19 @@ pub(super) fn about(kind: AgentKind) -> &'static str {
 }
 
 /// Returns the title and text of each step.
-pub(super) fn steps(kind: AgentKind) -> &'static [(&'static str, &'static str)] {
+pub(super) fn steps(kind: AgentKind, agents_enroll: bool) -> &'static [(&'static str, &'static str)] {
     match kind {
-        AgentKind::Supervisor => &[
-            ("Save as supervisor.yaml, with the path of your collector", SUPERVISOR_CONFIG),
-            (
-                "If a collector already runs here, uncomment config_files and stop that collector",
-                "sudo systemctl disable --now otelcol-contrib",
-            ),
-            ("Start the supervisor", START_COMMANDS),
-            ("To manage its existing configuration, adopt and assign it, then remove config_files", ADOPT_COMMANDS),
-        ],
+        AgentKind::Supervisor if agents_enroll => &[(ENROLL_TITLE, ENROLL_WITH_TOKEN), (ADOPT_TITLE, ADOPT_COMMANDS)],
+        AgentKind::Supervisor => &[(ENROLL_TITLE, ENROLL_WITHOUT_TOKEN), (ADOPT_TITLE, ADOPT_COMMANDS)],
         AgentKind::Extension => &[
             ("On each host, give the collector an identity that it keeps", CREATE_UID_COMMANDS),
             ("Add to the configuration of the collector", include_str!("extension.yaml")),
             ("Restart the collector", "sudo systemctl restart otelcol-contrib"),
         ],
         AgentKind::Kubernetes => &[
+            ("As an administrator, let Ampora trust the service account", RULE_COMMAND),
             ("Save as Dockerfile", DOCKERFILE),
-            ("Save as supervisor.yaml", SUPERVISOR_CONFIG),
-            ("Save as collector.yaml", include_str!("kubernetes.yaml")),
+            ("Save as collector.yaml, with the images in your registry", include_str!("kubernetes.yaml")),
             ("Build and deploy", DEPLOY_COMMANDS),
         ],
         AgentKind::Client => &[("Give the client these settings", CLIENT_SETTINGS)],

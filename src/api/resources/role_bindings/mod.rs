@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -130,15 +131,20 @@ fn validate(name: Arc<str>, form: NewRoleBinding, provider: Option<&RelyingParty
         (Some(audience), _) => check_text("/audience", audience)?,
         (None, Some(_)) => {}
     }
-    if claims.len() > BINDING_CLAIMS_MAX {
-        return Err(invalid("/claims", format_args!("a binding has at most {BINDING_CLAIMS_MAX} claims")));
-    }
-    claims.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| check_text("/claims", text))?;
-    check_selective(&issuer, claims.keys().map(Arc::as_ref)).map_err(|error| invalid("/claims", error))?;
+    check_claims("/claims", &issuer, &claims)?;
     Ok(RoleBinding { name, issuer, audience, claims: claims.into_iter().collect(), role: requested_role(&role)?, team })
 }
 
-fn check_text(pointer: &str, text: &str) -> Result<(), Problem> {
+/// Refuses claims that strangers at an issuer could have.
+pub(super) fn check_claims(pointer: &str, issuer: &str, claims: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
+    if claims.len() > BINDING_CLAIMS_MAX {
+        return Err(invalid(pointer, format_args!("there may be at most {BINDING_CLAIMS_MAX} claims")));
+    }
+    claims.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| check_text(pointer, text))?;
+    check_selective(issuer, claims.keys().map(Arc::as_ref)).map_err(|error| invalid(pointer, error))
+}
+
+pub(super) fn check_text(pointer: &str, text: &str) -> Result<(), Problem> {
     if text.contains('*') {
         return Err(invalid(pointer, "texts are compared exactly, so `*` is not allowed"));
     }
@@ -148,7 +154,7 @@ fn check_text(pointer: &str, text: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-fn invalid(pointer: &str, rule: impl Display) -> Problem {
+pub(super) fn invalid(pointer: &str, rule: impl Display) -> Problem {
     Problem::at(Code::ValidationFailed, pointer, rule)
 }
 

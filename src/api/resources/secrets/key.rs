@@ -87,7 +87,7 @@ pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> R
 }
 
 /// Returns a current view in which the cluster has a secrets key.
-async fn create_if_absent(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
+pub(crate) async fn create_if_absent(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if view.fleet.keyring().key.is_some() {

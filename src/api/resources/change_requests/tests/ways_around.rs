@@ -2,8 +2,9 @@
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
-use ampora_raft::proposal::{SessionOp, Step};
-use ampora_raft::records::{Gate, ReleaseReason};
+use ampora_raft::proposal::{EnrollmentGrant, IssueCredential, SessionOp, Step};
+use ampora_raft::records::{Gate, Principal, Proof, ReleaseReason};
+use ampora_time::DeadlineTime;
 
 use super::*;
 
@@ -129,10 +130,26 @@ async fn an_enrollment_token_does_not_relabel_a_member() {
             .call("mara", "POST /enrollment-tokens", json!({"name": "t", "labels": labels, "ttl_seconds": 60}))
             .await
             .ok(201);
-        site.app.batch(SessionOp::Enroll { uid: site.agents[0], token: id(&token).into(), per_token_max: None })
+        site.app.batch(SessionOp::Enroll {
+            uid: site.agents[0],
+            principal: Principal::Token(id(&token).into()),
+            per_token_max: None,
+        })
     };
     assert_eq!(enroll(json!({"env": "dev"})).await, OpOutcome::NotEnrolled(EnrollmentRefusal::NeedsApproval));
     assert_eq!(enroll(json!({"env": "prod"})).await, OpOutcome::Done);
+}
+
+#[tokio::test]
+async fn a_new_credential_does_not_relabel_a_member() {
+    let site = Site::new("destinations").await;
+    for (env, expected) in [("dev", Err(EnrollmentRefusal::NeedsApproval)), ("prod", Ok(true))] {
+        let token = json!({"name": "t", "labels": {"env": env}, "ttl_seconds": 60});
+        let token = site.call("mara", "POST /enrollment-tokens", token).await.ok(201);
+        let (agent, grant) = (site.agents[0], Some(EnrollmentGrant::Token(id(&token).into())));
+        let issue = IssueCredential { agent, proof: Proof::Secret([1; 32]), certificate: None, grant, presented: None };
+        assert_eq!(issue.is_needed(&site.app.memory.view().fleet, DeadlineTime::ZERO), expected);
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,78 @@
+//! `/enrollment-rules`: the rules that admit agents by a certificate of another authority, or by a JWT.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::paging::PageQuery;
+
+endpoints! {
+    /// List enrollment rules by name
+    LIST_ENROLLMENT_RULES = GET "/api/v1/enrollment-rules" query(PageQuery) -> EnrollmentRuleList;
+    /// Show an enrollment rule
+    SHOW_ENROLLMENT_RULE = GET "/api/v1/enrollment-rules/{name}" -> EnrollmentRule;
+    /// Create or replace an enrollment rule
+    PUT_ENROLLMENT_RULE = PUT "/api/v1/enrollment-rules/{name}" body(NewEnrollmentRule) -> EnrollmentRule;
+    /// Delete an enrollment rule
+    DELETE_ENROLLMENT_RULE = DELETE "/api/v1/enrollment-rules/{name}";
+}
+
+/// A request to create or replace an enrollment rule. It has either `certificate` or `jwt`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewEnrollmentRule {
+    pub certificate: Option<CertificateRule>,
+    pub jwt: Option<JwtRule>,
+    /// Server labels for the agents. In a value, `{NAME}` stands for a placeholder of the pattern, or for a claim.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The team of the agents. It cannot be changed.
+    pub team: Option<Arc<str>>,
+}
+
+/// Accepts client certificates. Each name is one agent, which gets its uid from the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CertificateRule {
+    /// The certificates of the trusted authorities, in PEM.
+    pub authorities: String,
+    /// A URI or DNS name of the certificate, such as `spiffe://example.org/node/{node}`. A placeholder stands for a
+    /// part of one segment.
+    pub pattern: Arc<str>,
+}
+
+/// Accepts JWTs, which `ampora enroll` exchanges for a credential.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JwtRule {
+    /// The URL of the issuer, exactly as in the claim `iss`.
+    pub issuer: Arc<str>,
+    /// The value that `aud` must have.
+    pub audience: Arc<str>,
+    /// From 1 to 8 claims that the JWT must have, as in a role binding.
+    pub claims: BTreeMap<Arc<str>, Arc<str>>,
+    /// The claim whose every value is one agent, such as `kubernetes.io.node.name`.
+    pub identity: Arc<str>,
+    /// The issuer's public keys as the text of a JWK set. Without it, the nodes fetch them from the issuer.
+    pub keys: Option<Arc<str>>,
+}
+
+/// A page of enrollment rules, by name.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EnrollmentRuleList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<EnrollmentRule>,
+}
+
+/// An enrollment rule.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EnrollmentRule {
+    pub name: Arc<str>,
+    pub certificate: Option<CertificateRule>,
+    pub jwt: Option<JwtRule>,
+    pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    pub team: Option<Arc<str>>,
+}
