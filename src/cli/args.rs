@@ -6,6 +6,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use super::client::args::{ClientCommand, ResourceArgs};
 use super::client::{CollectorArgs, ContextCommand, DemoArgs, LoginArgs};
+use super::enroll::EnrollArgs;
 use super::simulate::SimulateCommand;
 
 /// Control plane for fleets of telemetry agents that speak OpAMP.
@@ -102,6 +103,15 @@ Examples:
     /// Check configuration files, or the capacity of a cluster
     #[command(subcommand)]
     Check(CheckCommand),
+    /// Give the supervisor on this host a credential of its own, and write its file
+    #[command(after_help = "\
+Running it again is harmless: it keeps the credential, and renews a certificate.
+
+Examples:
+  sudo ampora enroll --url wss://opamp.example.com --token-file token --install
+  sudo ampora enroll --url wss://opamp.example.com --token-file token --certificate --take-over --install
+  sudo ampora enroll --rotate --install")]
+    Enroll(Box<EnrollArgs>),
     /// Print a completion script
     Completions {
         /// Shell

@@ -18,11 +18,13 @@ use tokio::sync::oneshot;
 use self::{
     args::{CheckCommand, Cli, ClientArgs, Command, ConnectionArgs, SourceArgs},
     client::ClientError,
+    enroll::EnrollError,
     simulate::SimulateCommand,
 };
 
 pub mod args;
 pub mod client;
+mod enroll;
 mod migrate;
 mod simulate;
 #[cfg(test)]
@@ -93,6 +95,9 @@ pub enum CliError {
     /// A client command failed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// The host was not enrolled.
+    #[error(transparent)]
+    Enroll(#[from] EnrollError),
     /// The schema migration failed.
     #[error("cannot migrate: {0}")]
     Migrate(String),
@@ -120,6 +125,7 @@ impl CliError {
             Self::Client(_)
             | Self::Node(_)
             | Self::Restart(_)
+            | Self::Enroll(_)
             | Self::Migrate(_)
             | Self::Logs(_)
             | Self::Simulate(_)
@@ -157,6 +163,10 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
         }
         Command::Check(CheckCommand::Collector(args)) => client::check_collector(args, leading_args, process),
         Command::Check(CheckCommand::Capacity(args)) => client::check_capacity(args.or(leading_args), process),
+        Command::Enroll(_) if leading_args != ConnectionArgs::default() => {
+            Err(CliError::Usage("`ampora enroll` takes its options after its name"))
+        }
+        Command::Enroll(args) => enroll::run(&args, process),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "ampora", &mut script);

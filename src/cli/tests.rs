@@ -96,13 +96,11 @@ fn usage_errors_exit_with_code_two() {
 
 #[test]
 fn check_config_output_includes_notes_and_can_be_loaded() {
-    let set = vec!["opamp.heartbeat_interval_seconds=9".to_owned(), "node.data_dir=/d".to_owned()];
+    let set = vec!["opamp.heartbeat_interval_seconds=90".to_owned(), "node.data_dir=/d".to_owned()];
     let loaded = config::load(&Sources { set, ..Sources::default() }).unwrap();
     let text = format_loaded_config(&loaded);
     assert!(
-        text.contains(
-            "# note: --set opamp.heartbeat_interval_seconds: `opamp.heartbeat_interval_seconds` is not supported yet and is ignored\n"
-        ),
+        text.contains("# note: `opamp.heartbeat_window_seconds` is 90, not longer than the interval of 90 seconds"),
         "{text}"
     );
     let dir = tempfile::tempdir().unwrap();

@@ -5,12 +5,12 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::{
-    agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, change_requests::ChangeRequestsCommand,
-    cluster::ClusterCommand, configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
-    directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand, flow::FlowArgs,
-    groups::GroupsCommand, notifications::NotificationsCommand, people::PeopleCommand, regions::RegionsCommand,
-    role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, teams::TeamsCommand,
-    times::parse_time, tokens::TokensCommand,
+    agents::AgentsCommand, audit::AuditCommand, authority::AuthorityCommand, backup::BackupCommand,
+    change_requests::ChangeRequestsCommand, cluster::ClusterCommand, configs::ConfigsCommand, dashboard::DashboardArgs,
+    directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
+    enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand, notifications::NotificationsCommand,
+    people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
+    secrets::SecretsCommand, teams::TeamsCommand, times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;
 
@@ -72,8 +72,10 @@ Examples:
     People(ResourceArgs<PeopleCommand>),
     /// Manage the access tokens of people and programs
     Tokens(ResourceArgs<TokensCommand>),
-    /// Manage the tokens with which agents enroll
+    /// Manage the tokens and rules with which agents enroll
     Enrollment(ResourceArgs<EnrollmentCommand>),
+    /// Show, rotate and import the authority that signs the certificates of agents
+    Authority(ResourceArgs<AuthorityCommand>),
     /// Save a cluster to a file, inspect the file, restore it
     Backup(ResourceArgs<BackupCommand>),
 }
@@ -121,6 +123,7 @@ impl ClientCommand {
             Self::RoleBindings(resource) => &mut resource.connection,
             Self::People(resource) => &mut resource.connection,
             Self::Tokens(resource) => &mut resource.connection,
+            Self::Authority(resource) => &mut resource.connection,
             Self::Enrollment(resource) => &mut resource.connection,
             Self::Backup(resource) => &mut resource.connection,
         })

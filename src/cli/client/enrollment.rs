@@ -1,13 +1,14 @@
-//! `ampora enrollment`: manages enrollment tokens, with which agents authenticate when they connect.
+//! `ampora enrollment`: manages the tokens with which agents connect, or which hosts exchange for a credential.
 
 use ampora_rest::enrollment_tokens::{
     CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentToken, EnrollmentTokenList, LIST_ENROLLMENT_TOKENS,
-    NewEnrollmentToken,
+    NewEnrollmentToken, RevokeQuery,
 };
 use clap::Subcommand;
 
 use super::args::LimitArgs;
 use super::cells::{age, cell, joined};
+use super::enrollment_rules::{self, RulesCommand};
 use super::naming::find_by_id_or_name;
 use super::output::Renderers;
 use super::table::Table;
@@ -25,22 +26,28 @@ pub enum EnrollmentCommand {
     List(LimitArgs),
     /// Create an enrollment token; its secret is shown only once
     #[command(after_help = "\
-Agents send it in a header: `Authorization: Bearer amp_…`.
+`ampora enroll` exchanges it for a credential. Agents can also send it in a header: `Authorization: Bearer amp_…`.
 
 Examples:
   ampora enrollment create edge --label env=prod --label site=berlin
-  ampora enrollment create rollout --uses 200 --ttl 24h")]
+  ampora enrollment create rollout --uses 200 --ttl 24h --exchange-only")]
     Create(CreateArgs),
-    /// Revoke an enrollment token; every agent that used it is disconnected at once
+    /// Revoke an enrollment token; every agent that connects with it is disconnected at once
     Revoke {
         /// Token id or name, from `enrollment list`
         // The name `token` is taken by `--token`.
         #[arg(value_name = "TOKEN")]
         which: String,
+        /// Also revoke the agents that have exchanged it for a credential
+        #[arg(long)]
+        with_agents: bool,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
+    /// Manage the rules that admit agents by a JWT or a certificate of another authority
+    #[command(subcommand)]
+    Rules(RulesCommand),
 }
 
 /// Arguments of `enrollment create`.
@@ -51,6 +58,9 @@ pub struct CreateArgs {
     /// Number of agents that may enroll [default: unlimited]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
+    /// Serve only `ampora enroll`, and open no connection
+    #[arg(long)]
+    exchange_only: bool,
     /// How long new agents may enroll, such as 24h; enrolled agents are not affected [default:
     /// forever]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
@@ -63,7 +73,7 @@ pub struct CreateArgs {
 }
 
 /// Parses a `KEY=VALUE` argument.
-pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err("a label is KEY=VALUE".to_owned()),
@@ -105,34 +115,39 @@ pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) ->
         EnrollmentCommand::List(limit) => {
             context.show_list(&context.client.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit).await?, LIST)
         }
-        EnrollmentCommand::Create(CreateArgs { name, uses, ttl, labels, team }) => {
+        EnrollmentCommand::Create(CreateArgs { name, uses, exchange_only, ttl, labels, team }) => {
             let body = NewEnrollmentToken {
                 name,
                 uses,
+                exchange_only,
                 ttl_seconds: ttl,
                 labels: Some(labels.into_iter().collect()),
                 team: team.team,
             };
             context.show(&context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?, CREATED)
         }
-        EnrollmentCommand::Revoke { which, yes } => {
+        EnrollmentCommand::Rules(command) => enrollment_rules::run(context, command).await,
+        EnrollmentCommand::Revoke { which, with_agents, yes } => {
             let tokens = context.client.list(LIST_ENROLLMENT_TOKENS.call(), None).await?.body.items;
             let token =
                 find_by_id_or_name("enrollment token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
-            if !yes {
+            if !yes && (with_agents || token.is_some_and(|token| !token.exchange_only)) {
                 let effect = "used this token and would be disconnected permanently";
                 bulk::confirm(context, token.map_or(0, |token| token.used.into()), effect, "--yes")?;
             }
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let id = token.map_or(which.as_str(), |token| &token.id);
-            revoke(context, DELETE_ENROLLMENT_TOKEN.at([id]), id, token.map(|token| &*token.name)).await
+            let call =
+                DELETE_ENROLLMENT_TOKEN.at([id]).query(&RevokeQuery { with_agents: with_agents.then_some(true) });
+            revoke(context, call, id, token.map(|token| &*token.name)).await
         }
     }
 }
 
 /// Formats how often a token was used, as `3 of 200`, or as `3` if it has no limit.
 fn uses_text(token: &EnrollmentToken) -> String {
-    token.uses.map_or_else(|| cell(token.used), |limit| format!("{} of {limit}", token.used))
+    let uses = token.uses.map_or_else(|| cell(token.used), |limit| format!("{} of {limit}", token.used));
+    if token.exchange_only { format!("{uses}, exchange only") } else { uses }
 }
 
 fn labels_text(token: &EnrollmentToken) -> String {
@@ -152,6 +167,7 @@ mod tests {
         let unlimited = EnrollmentToken {
             created_at: A_MINUTE_AGO.to_owned(),
             created_by: "ann".into(),
+            exchange_only: false,
             expires_at: None,
             id: "1".into(),
             labels: [].into(),

@@ -13,13 +13,14 @@ use self::{
     args::ClientCommand,
     connect::ClientSettings,
     http::Client,
-    output::{Output, Renderers, print_note},
+    output::{Output, Renderers},
 };
 use super::{CliError, ProcessContext, args::ConnectionArgs};
 
 mod agents;
 pub mod args;
 mod audit;
+mod authority;
 mod backup;
 mod bulk;
 mod capacity;
@@ -37,6 +38,7 @@ mod directory;
 mod dispatch;
 mod effect;
 mod enrollment;
+mod enrollment_rules;
 mod error;
 mod flow;
 mod groups;
@@ -72,9 +74,13 @@ pub use contexts::ContextCommand;
 pub(super) use contexts::run as context;
 pub use demo::DemoArgs;
 pub(super) use demo::demo;
+pub(super) use enrollment::parse_label;
 pub use error::ClientError;
 pub use login::LoginArgs;
 pub(super) use login::{login, logout};
+pub(super) use output::print_note;
+pub(super) use text::escape;
+pub(super) use token_file::read_token;
 
 /// The HTTP client and output settings of a command.
 #[derive(Debug)]
@@ -181,7 +187,7 @@ fn output_settings(connection: &ConnectionArgs, process: &ProcessContext) -> Out
     }
 }
 
-fn build_runtime() -> Result<Runtime, CliError> {
+pub(super) fn build_runtime() -> Result<Runtime, CliError> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(CliError::Runtime)
 }
@@ -209,6 +215,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::People(resource) => people::run(context, resource.command).await,
         ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
         ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
+        ClientCommand::Authority(resource) => authority::run(context, resource.command).await,
         ClientCommand::Backup(resource) => backup::run(context, resource.command).await,
     }
 }

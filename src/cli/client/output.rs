@@ -77,7 +77,7 @@ fn to_yaml(json: &Value) -> Result<String, ClientError> {
 }
 
 /// Prints a note to standard error, ignoring write errors.
-pub(super) fn print_note(text: &str) {
+pub(crate) fn print_note(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 

@@ -69,7 +69,7 @@ pub struct PutArgs {
     team: TeamArgs,
 }
 
-fn parse_claim(text: &str) -> Result<(Arc<str>, Arc<str>), &'static str> {
+pub(super) fn parse_claim(text: &str) -> Result<(Arc<str>, Arc<str>), &'static str> {
     text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("a claim is NAME=VALUE")
 }
 

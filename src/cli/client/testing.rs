@@ -35,6 +35,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         labels_truncated: false,
         labels_cut: Vec::new(),
         server_labels: BTreeMap::new(),
+        credential: None,
         token_labels: BTreeMap::new(),
         capabilities: Vec::new(),
         custom_capabilities: Vec::new(),

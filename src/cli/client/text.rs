@@ -16,7 +16,7 @@ pub(super) struct RenderOptions {
 }
 
 /// Escapes terminal control characters in untrusted text.
-pub(super) fn escape(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape(text: &str) -> Cow<'_, str> {
     if text.contains(is_terminal_control) {
         let escaped =
             text.chars().map(|c| if is_terminal_control(c) { c.escape_default().to_string() } else { c.to_string() });

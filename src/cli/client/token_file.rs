@@ -1,4 +1,4 @@
-//! Reads a join token or the token of an invitation from a file.
+//! Reads a token, a key or a certificate from a small file.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::path::Path;
 use super::error::ClientError;
 use super::input;
 
-/// Maximum size of a token file.
-const BYTES_MAX: u64 = 16 * 1024;
+/// Maximum size of such a file.
+const BYTES_MAX: u64 = 48 * 1024;
 
-/// Returns the token without the white space around it. The path `-` means standard input.
-pub(super) fn read_token(path: &Path) -> Result<String, ClientError> {
+/// Returns the text without the white space around it. The path `-` means standard input.
+pub(crate) fn read_token(path: &Path) -> Result<String, ClientError> {
     let text = io::read_to_string(input::open(path)?.take(BYTES_MAX)).map_err(input::read_error(path))?;
     Ok(text.trim().to_owned())
 }

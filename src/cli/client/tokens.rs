@@ -138,9 +138,9 @@ fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String>
 }
 
 /// Makes the call that revokes an API, enrollment or join token, and confirms it.
-pub(super) async fn revoke(
+pub(super) async fn revoke<Q>(
     context: &CommandContext,
-    call: Call<()>,
+    call: Call<(), Q>,
     id: &str,
     name: Option<&str>,
 ) -> Result<(), CliError> {

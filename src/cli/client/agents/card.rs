@@ -3,7 +3,7 @@
 use ampora_rest::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, ConfigCondition};
 use serde::Deserialize;
 
-use super::{list, manage};
+use super::{credential, list, manage};
 use crate::client::cells::{age, cell, optional, short_hash, unless_empty};
 use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, card, escape, escape_lines};
@@ -31,6 +31,7 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
         ("group", optional(agent.group.as_ref())),
     ];
     lines.extend(agent.region.as_ref().map(|region| ("cluster", cell(region))));
+    lines.extend(agent.credential.as_ref().map(|it| ("credential", credential::text(it))));
     lines.extend(health_lines(agent.health.as_ref(), options));
     lines.extend(config_lines(&agent.config, options));
     lines.extend(flow_text.clone().map(|text| ("flow", text)));

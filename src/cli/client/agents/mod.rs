@@ -28,6 +28,7 @@ use crate::CliError;
 mod adopt;
 mod bodies;
 mod card;
+mod credential;
 mod debug;
 mod flow;
 mod history;
@@ -113,7 +114,11 @@ Examples:
     Adopt(adopt::AdoptArgs),
     /// Remove a disconnected agent from the list; if it comes back, it is new
     Forget(manage::ForgetArgs),
-    /// Print the file and commands that connect a new agent, and wait until it is connected
+    /// Disconnect an agent, and refuse its uid from now on
+    Revoke(credential::AgentArgs),
+    /// Remove an agent's credential or revocation, so that its host can enroll under the same uid
+    ResetCredential(credential::AgentArgs),
+    /// Print the commands and files that connect a new agent, and wait until it is connected
     #[command(after_help = "\
 Examples:
   ampora agents onboard --label env=prod
@@ -247,6 +252,8 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::Adopt(args) => adopt::run(context, args).await,
         AgentsCommand::Label(args) => manage::label(context, args).await,
         AgentsCommand::Onboard(args) => onboard::run(context, args).await,
+        AgentsCommand::Revoke(args) => credential::revoke(context, args).await,
+        AgentsCommand::ResetCredential(args) => credential::reset(context, args).await,
         AgentsCommand::Forget(args) => manage::forget(context, args).await,
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use ampora_rest::agents::AgentListQuery;
 use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
-use ampora_rest::problem::Code;
 use clap::Args;
 use serde_json::json;
 
@@ -41,7 +40,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     let query = OnboardingQuery { labels: Some(json!(labels).to_string()) };
     let mut reply = context.client.call(SHOW_ONBOARDING.at([args.kind.as_str()]).query(&query)).await?;
     if reply.body.needs_token {
-        let token = create_token(context, args.kind, reply.body.token_ttl_seconds, labels).await?;
+        let token = create_token(context, args.kind, &reply.body, labels).await?;
         for step in &mut reply.body.steps {
             step.text = step.text.replace("{{token}}", &token);
         }
@@ -68,26 +67,21 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
 async fn create_token(
     context: &CommandContext,
     kind: AgentKind,
-    ttl_seconds: Option<u64>,
+    onboarding: &Onboarding,
     labels: BTreeMap<String, String>,
 ) -> Result<String, CliError> {
     let body = NewEnrollmentToken {
         name: format!("onboard {kind}"),
         uses: None,
-        ttl_seconds,
+        exchange_only: onboarding.token_exchange_only,
+        ttl_seconds: Some(onboarding.token_ttl_seconds),
         labels: Some(labels),
         team: None,
     };
-    let created = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await.inspect_err(|error| {
-        if ttl_seconds.is_none() && error.is_refused_with(Code::Forbidden) {
-            print_note("New agents of this kind can appear at any time, so they need a token that does not expire.");
-        }
-    });
-    let token = created?.body.token;
+    let token = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?.body.token;
     let token = token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
-    let lifetime =
-        ttl_seconds.map_or("until it is revoked".to_owned(), |seconds| format!("for {} hours", seconds / 3_600));
-    print_note(&format!("Created an enrollment token. New agents can enroll with it {lifetime}."));
+    let hours = onboarding.token_ttl_seconds / 3_600;
+    print_note(&format!("Created an enrollment token. New agents can enroll with it for {hours} hours."));
     Ok(token)
 }
 

@@ -1,0 +1,172 @@
+//! The files of a host's credential, in a directory beside the supervisor's file.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ampora_base::entropy;
+use ampora_credentials::AgentSecret;
+use ampora_credentials::issuance::{Issued, NewProof};
+use rcgen::{CertificateParams, DnType, KeyPair};
+use uuid::Uuid;
+
+use super::files::{self, Owner};
+use super::supervisor::SupervisorFile;
+use super::{EnrollError, file_error};
+
+/// The secret, without a line break, which would fail every poll.
+const SECRET: &str = "secret";
+
+/// The key and then the certificate. In one file, a supervisor never finds one without the other.
+const CERTIFICATE: &str = "certificate.pem";
+
+/// A copy of `--ca-file`, which the supervisor's user may be unable to read.
+const AUTHORITIES: &str = "ca.pem";
+
+/// A secret, or a uid and a key, that the cluster may have stored while the supervisor does not use it yet.
+const PENDING: &str = "pending";
+
+/// The line with which a key in PEM ends.
+const KEY_END: &str = "-----END PRIVATE KEY-----\n";
+
+/// The private part of a credential.
+pub(super) enum Material {
+    Secret([u8; 32]),
+    Key(Box<KeyPair>),
+}
+
+/// An agent with its secret or key; it has neither if the cluster needs none.
+pub(super) struct Identity {
+    pub(super) uid: Uuid,
+    pub(super) material: Option<Material>,
+}
+
+impl Material {
+    pub(super) fn generate(is_key: bool) -> Result<Self, EnrollError> {
+        Ok(if is_key { Self::Key(KeyPair::generate()?.into()) } else { Self::Secret(entropy::bytes()) })
+    }
+
+    /// Returns the part that the cluster gets.
+    pub(super) fn public_part(&self) -> Result<NewProof, EnrollError> {
+        Ok(match self {
+            Self::Secret(random) => {
+                NewProof::SecretSha256(hex::encode(AgentSecret { agent: Uuid::nil(), random: *random }.hash()))
+            }
+            Self::Key(key) => {
+                let mut params = CertificateParams::default();
+                params.distinguished_name.push(DnType::CommonName, "ampora enroll");
+                NewProof::CertificateRequest(params.serialize_request(&**key)?.pem()?)
+            }
+        })
+    }
+}
+
+impl Identity {
+    pub(super) fn is_certificate(&self) -> bool {
+        matches!(self.material, Some(Material::Key(_)))
+    }
+
+    fn of_secret(text: &str) -> Option<Self> {
+        AgentSecret::parse(text)
+            .map(|secret| Self { uid: secret.agent, material: Some(Material::Secret(secret.random)) })
+    }
+
+    /// Reads a text that begins with a key.
+    fn of_key(uid: Uuid, text: &str) -> Option<Self> {
+        let key = KeyPair::from_pem(text.split_inclusive(KEY_END).next()?).ok()?;
+        Some(Self { uid, material: Some(Material::Key(key.into())) })
+    }
+}
+
+/// The directory with the credential of one supervisor.
+pub(super) struct CredentialFiles {
+    directory: PathBuf,
+    /// The user that the supervisor runs as, if it is known.
+    pub(super) owner: Option<Owner>,
+}
+
+impl CredentialFiles {
+    /// Returns the directory for a supervisor's file: `config.ampora` for `config.yaml`.
+    pub(super) fn beside(supervisor_file: &Path, owner: Option<Owner>) -> Self {
+        Self { directory: supervisor_file.with_extension("ampora"), owner }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<bool, EnrollError> {
+        files::create_private_directory(&self.directory, self.owner)?;
+        files::write(&self.path(name), text, 0o600, self.owner)
+    }
+
+    /// Returns the credential that an earlier run has stored.
+    pub(super) fn current(&self, file: &SupervisorFile<'_>) -> Result<Option<Identity>, EnrollError> {
+        let certificate =
+            files::read(&self.path(CERTIFICATE))?.filter(|_| file.uses_certificate(&self.path(CERTIFICATE)));
+        let certificate = certificate.and_then(|text| Identity::of_key(file.configured_uid()?, &text));
+        Ok(certificate.or(files::read(&self.path(SECRET))?.and_then(|text| Identity::of_secret(&text))))
+    }
+
+    pub(super) fn pending(&self) -> Result<Option<Identity>, EnrollError> {
+        Ok(files::read(&self.path(PENDING))?.and_then(|text| match text.split_once('\n') {
+            Some((uid, key)) => Identity::of_key(uid.parse().ok()?, key),
+            None => Identity::of_secret(&text),
+        }))
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        self.path(PENDING).is_file()
+    }
+
+    pub(super) fn store_pending(&self, identity: &Identity) -> Result<(), EnrollError> {
+        let text = match &identity.material {
+            Some(Material::Secret(random)) => AgentSecret { agent: identity.uid, random: *random }.to_text(),
+            Some(Material::Key(key)) => format!("{}\n{}", identity.uid, key.serialize_pem()),
+            None => return Ok(()),
+        };
+        self.write(PENDING, &text).map(drop)
+    }
+
+    /// Removes the pending credential, and the directory if that leaves it empty. A leftover does no harm.
+    pub(super) fn discard_pending(&self) {
+        drop(fs::remove_file(self.path(PENDING)));
+        drop(fs::remove_dir(&self.directory));
+    }
+
+    /// Stores an issued credential, and makes `file` refer to it. Returns whether the supervisor has to restart for it,
+    /// which it does not for a certificate.
+    pub(super) fn store(
+        &self,
+        material: Option<&Material>,
+        issued: &Issued,
+        authorities: Option<&Path>,
+        file: &mut SupervisorFile<'_>,
+    ) -> Result<bool, EnrollError> {
+        let mut needs_restart = false;
+        if let Some(path) = authorities {
+            needs_restart |= self.write(AUTHORITIES, &fs::read_to_string(path).map_err(file_error(path))?)?;
+            file.trust(&self.path(AUTHORITIES));
+        }
+        match (material, &issued.certificate) {
+            (Some(Material::Secret(random)), _) => {
+                needs_restart |=
+                    self.write(SECRET, &AgentSecret { agent: issued.instance_uid, random: *random }.to_text())?;
+                file.use_secret(&self.path(SECRET), &self.path(CERTIFICATE));
+            }
+            (Some(Material::Key(key)), Some(certificate)) => {
+                self.write(CERTIFICATE, &(key.serialize_pem() + certificate))?;
+                file.use_certificate(&self.path(CERTIFICATE));
+            }
+            (Some(Material::Key(_)), None) => {
+                return Err(EnrollError::Unavailable("the answer has no certificate".into()));
+            }
+            (None, _) => {}
+        }
+        Ok(needs_restart)
+    }
+
+    /// Removes the credential of the other kind. The supervisor's file must no longer refer to it.
+    pub(super) fn remove_replaced(&self, is_certificate: bool) -> Result<(), EnrollError> {
+        files::remove(&self.path(if is_certificate { SECRET } else { CERTIFICATE })).map(drop)
+    }
+}

@@ -1,0 +1,249 @@
+//! The supervisor's file: creates it, or changes only the settings that enrolling concerns.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use memchr::memmem;
+use uuid::Uuid;
+use yaml_serde::Value;
+
+use super::files::{self, Owner};
+use super::{EnrollArgs, EnrollError};
+use crate::ProcessContext;
+
+/// The settings of a new file. A large collector can take more than the default of 3 s for its first start.
+const NEW_FILE: &str = "\
+server: {}
+capabilities:
+  accepts_remote_config: true
+  accepts_restart_command: true
+  reports_available_components: true
+  reports_own_logs: true
+agent:
+  bootstrap_timeout: 30s
+";
+
+/// The supervisor's own default for `storage.directory`.
+const DEFAULT_STORAGE: &str = "/var/lib/otelcol/supervisor";
+
+/// The file in that directory which holds the uid.
+const STATE_FILE: &str = "persistent_state.yaml";
+
+/// The names under which a collector is looked for, which are also those of its service and its user.
+pub(super) const COLLECTORS: [&str; 2] = ["otelcol-contrib", "otelcol"];
+
+/// The text in a Go program before the minor version of the collector's libraries. The supervisor has no `--version`.
+const VERSION_MARK: &[u8] = b"dep\tgo.opentelemetry.io/collector/config/confighttp\tv0.";
+
+/// The settings of a supervisor.
+pub(super) struct SupervisorFile<'a> {
+    pub(super) path: PathBuf,
+    /// The text and the settings on disk; `None` for a new file.
+    stored: Option<(String, Value)>,
+    settings: Value,
+    process: &'a ProcessContext,
+}
+
+impl<'a> SupervisorFile<'a> {
+    /// Reads the file, or begins a new one that suits the version of the program `supervisor`.
+    pub(super) fn read(
+        path: &Path,
+        supervisor: Option<&Path>,
+        process: &'a ProcessContext,
+    ) -> Result<Self, EnrollError> {
+        let parse = |text: &str| {
+            let parsed = yaml_serde::from_str(text).and_then(|mut value: Value| value.apply_merge().map(|()| value));
+            parsed.map_err(|error| EnrollError::Host(format!("{} is not valid YAML: {error}", path.display())))
+        };
+        let text = files::read(path)?.filter(|text| !text.trim().is_empty());
+        let settings = parse(text.as_deref().unwrap_or(NEW_FILE))?;
+        let mut file =
+            Self { path: path.to_owned(), stored: text.map(|text| (text, settings.clone())), settings, process };
+        if file.stored.is_none() {
+            // A supervisor refuses to start with a key that it does not know.
+            let version = supervisor.and_then(minor_version).unwrap_or(u32::MAX);
+            if version < 161 {
+                file.set(&["capabilities", "reports_remote_config"], true);
+            } else if version >= 164 {
+                file.set(&["agent", "collector_crash_log_snippet_kib"], 4);
+            }
+        }
+        Ok(file)
+    }
+
+    /// Takes the options into the settings.
+    pub(super) fn apply(&mut self, args: &EnrollArgs) -> Result<(), EnrollError> {
+        if let Some(endpoint) = &args.endpoint {
+            self.set(&["server", "endpoint"], endpoint.as_str());
+        }
+        let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.process));
+        if args.collector.is_some() || self.collector().is_none() {
+            let collector = args.collector.clone().or_else(found);
+            let collector = collector
+                .ok_or_else(|| EnrollError::Host("no collector is in PATH: name it with --collector".into()))?;
+            self.set_path(&["agent", "executable"], &files::absolute(&collector)?);
+        }
+        let configured = self.text(&["storage", "directory"]).map(PathBuf::from);
+        if args.storage_dir.is_some() || configured.as_ref().is_none_or(|directory| directory.is_relative()) {
+            // A relative directory depends on where the supervisor starts, which is often beside its file.
+            let beside =
+                |directory: PathBuf| if directory.is_dir() { directory } else { self.path.with_file_name(directory) };
+            let directory =
+                args.storage_dir.clone().or(configured.map(beside)).unwrap_or_else(|| DEFAULT_STORAGE.into());
+            self.set_path(&["storage", "directory"], &files::absolute(&directory)?);
+        }
+        if let Some(configuration) = &args.take_over {
+            fs::metadata(configuration).map_err(super::file_error(configuration))?;
+            let name = Value::from(files::absolute(configuration)?.to_string_lossy().into_owned());
+            let mut names = self.settings["agent"]["config_files"].as_sequence().cloned().unwrap_or_default();
+            if !names.contains(&name) {
+                names.insert(0, name);
+            }
+            self.set(&["agent", "config_files"], names);
+        }
+        for (key, value) in &args.labels {
+            // The supervisor would expand `${…}`.
+            self.set(&["agent", "description", "non_identifying_attributes", key], value.replace('$', "$$"));
+        }
+        Ok(())
+    }
+
+    /// Returns a setting if it is a text, as the supervisor expands it.
+    pub(super) fn text(&self, keys: &[&str]) -> Option<String> {
+        self.expand(keys.iter().fold(&self.settings, |value, key| &value[key]).as_str()?)
+    }
+
+    /// Replaces `${env:NAME}`, `${NAME}` and `${file:PATH}`. Returns `None` if a value is not available here.
+    fn expand(&self, mut text: &str) -> Option<String> {
+        let mut expanded = String::new();
+        while let Some((before, rest)) = text.split_once("${") {
+            let (reference, after) = rest.split_once('}')?;
+            let value = match reference.strip_prefix("file:") {
+                Some(path) => fs::read_to_string(path).ok()?,
+                None => {
+                    let variable = reference.strip_prefix("env:").unwrap_or(reference);
+                    let (name, default) =
+                        variable.split_once(":-").map_or((variable, None), |(name, it)| (name, Some(it)));
+                    self.process.environment.get(name).map(String::as_str).or(default)?.to_owned()
+                }
+            };
+            expanded.extend([before, value.trim_end()]);
+            text = after;
+        }
+        Some(expanded + text)
+    }
+
+    /// Returns the headers that the supervisor sends.
+    pub(super) fn headers(&self) -> HeaderMap {
+        let header = |(name, values): (&Value, &Value)| {
+            let value = self.expand(values.as_str().or(values[0].as_str())?)?;
+            Some((HeaderName::try_from(name.as_str()?).ok()?, HeaderValue::try_from(value).ok()?))
+        };
+        self.settings["server"]["headers"].as_mapping().into_iter().flatten().filter_map(header).collect()
+    }
+
+    pub(super) fn collector(&self) -> Option<&Path> {
+        self.settings["agent"]["executable"].as_str().map(Path::new)
+    }
+
+    pub(super) fn storage(&self) -> PathBuf {
+        self.text(&["storage", "directory"]).unwrap_or_else(|| DEFAULT_STORAGE.to_owned()).into()
+    }
+
+    pub(super) fn accepts_remote_config(&self) -> bool {
+        self.settings["capabilities"]["accepts_remote_config"] == true
+    }
+
+    /// Returns the uid that a supervisor takes if its storage has none.
+    pub(super) fn configured_uid(&self) -> Option<Uuid> {
+        self.text(&["agent", "instance_id"])?.parse().ok()
+    }
+
+    /// Returns the uid in the supervisor's storage.
+    pub(super) fn stored_uid(&self) -> Result<Option<Uuid>, EnrollError> {
+        let state = files::read(&self.storage().join(STATE_FILE))?;
+        Ok(state.and_then(|text| yaml_serde::from_str::<Value>(&text).ok()?["instance_id"].as_str()?.parse().ok()))
+    }
+
+    pub(super) fn uses_certificate(&self, path: &Path) -> bool {
+        self.text(&["server", "tls", "cert_file"]).is_some_and(|used| Path::new(&used) == path)
+    }
+
+    pub(super) fn trust(&mut self, authorities: &Path) {
+        self.remove(&["server", "tls"], &["ca_pem"]);
+        self.set_path(&["server", "tls", "ca_file"], authorities);
+    }
+
+    /// Makes the supervisor send a secret, and no longer the cluster's `certificate`. It keeps any other certificate.
+    pub(super) fn use_secret(&mut self, secret: &Path, certificate: &Path) {
+        if self.uses_certificate(certificate) {
+            self.remove(&["server", "tls"], &["cert_file", "key_file", "reload_interval"]);
+        }
+        self.remove(&["server", "headers"], &["authorization"]);
+        self.set(&["server", "headers", "Authorization"], vec![format!("Bearer ${{file:{}}}", secret.display())]);
+    }
+
+    /// Makes the supervisor present a certificate. It reads the file only for a handshake, so the interval is free.
+    pub(super) fn use_certificate(&mut self, certificate: &Path) {
+        self.remove(&["server", "headers"], &["authorization"]);
+        self.remove(&["server", "tls"], &["cert_pem", "key_pem"]);
+        self.set_path(&["server", "tls", "cert_file"], certificate);
+        self.set_path(&["server", "tls", "key_file"], certificate);
+        self.set(&["server", "tls", "reload_interval"], "1s");
+    }
+
+    /// Writes the file, and makes the supervisor use `uid` from its next start. Returns whether anything has changed.
+    ///
+    /// Comments are lost, so the first text is kept beside the file.
+    pub(super) fn write(&mut self, uid: Uuid) -> Result<bool, EnrollError> {
+        self.set(&["agent", "instance_id"], uid.to_string());
+        let is_changed = self.stored.as_ref().is_none_or(|(_, stored)| *stored != self.settings);
+        if is_changed {
+            // The path may be a link, such as into a directory that a tool manages.
+            let target = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
+            let (mode, owner) = (fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777), Owner::of(&target));
+            let original = self.path.with_added_extension("original");
+            if let Some((text, _)) = self.stored.as_ref().filter(|(text, _)| text.contains('#') && !original.is_file())
+            {
+                files::write(&original, text, mode, owner)?;
+            }
+            let text = yaml_serde::to_string(&self.settings).map_err(|error| EnrollError::Host(error.to_string()))?;
+            files::write(&target, &text, mode, owner)?;
+        }
+        let has_other_uid = self.stored_uid()?.is_some_and(|stored| stored != uid);
+        Ok(has_other_uid && files::remove(&self.storage().join(STATE_FILE))? || is_changed)
+    }
+
+    fn set_path(&mut self, keys: &[&str], path: &Path) {
+        self.set(keys, path.to_string_lossy().into_owned());
+    }
+
+    fn set(&mut self, keys: &[&str], new: impl Into<Value>) {
+        let mut value = &mut self.settings;
+        for key in keys {
+            if !value.is_mapping() {
+                *value = Value::Mapping(yaml_serde::Mapping::new());
+            }
+            value = &mut value[key];
+        }
+        *value = new.into();
+    }
+
+    /// Removes the keys with these names, in any case, from a map.
+    fn remove(&mut self, keys: &[&str], names: &[&str]) {
+        let map =
+            keys.iter().try_fold(&mut self.settings, |value, key| value.get_mut(key)).and_then(Value::as_mapping_mut);
+        let is_named =
+            |key: &Value| key.as_str().is_some_and(|key| names.iter().any(|it| it.eq_ignore_ascii_case(key)));
+        map.into_iter().for_each(|map| map.retain(|key, _| !is_named(key)));
+    }
+}
+
+/// Returns the 164 of a supervisor of version 0.164.
+fn minor_version(program: &Path) -> Option<u32> {
+    let bytes = fs::read(program).ok()?;
+    let version = bytes.get(memmem::find(&bytes, VERSION_MARK)? + VERSION_MARK.len()..)?;
+    str::from_utf8(version.split(|byte| *byte == b'.').next()?).ok()?.parse().ok()
+}
