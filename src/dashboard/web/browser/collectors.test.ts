@@ -1,6 +1,6 @@
 /** A stock supervisor and collector, connected by the instructions and managed in the browser. */
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import type { Page } from 'playwright-core'
@@ -37,9 +37,17 @@ function start(executable: string, configuration: object) {
 async function addSupervisor(page: Page) {
   await button(page, 'Add agents').click()
   await button(page, 'Create enrollment token').click()
-  const file = parse(await page.locator('pre', { hasText: 'Bearer amp_' }).innerText())
+  const line = await page.locator('pre', { hasText: 'echo amp_' }).innerText()
+  const [, token, url] = /^echo (\S+) .* --url (\S+) /.exec(line)!
+  // The line itself would change /etc, and needs systemd.
+  const host = temporaryDirectory()
+  const paths = ['--supervisor-config=config.yaml', '--storage-dir=store', `--collector=${COLLECTOR}`]
+  const enroll = new Program(['enroll', `--url=${url}`, '--token-file=-', ...paths], undefined, host)
+  enroll.child.stdin!.end(token)
+  await enroll.prints(/has a secret/)
+  const file = parse(readFileSync(join(host, 'config.yaml'), 'utf8'))
   // The collector must start within these times, also on a busy machine.
-  Object.assign(file.agent, { executable: COLLECTOR, bootstrap_timeout: '2m', config_apply_timeout: '10s' })
+  Object.assign(file.agent, { bootstrap_timeout: '2m', config_apply_timeout: '10s' })
   await sees(page, 'Waiting for the first agent')
   start(SUPERVISOR, file)
   await page
@@ -66,6 +74,8 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await open(agent, '/')
   await addSupervisor(agent)
   await sees(agent, 'In no group')
+  await sees(agent, 'Own secret')
+  const agentUrl = agent.url()
 
   const page = await agent.context().newPage()
   await open(page, '/groups')
@@ -104,6 +114,12 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await button(agent, 'Roll out version 1').waitFor()
   const { files } = await node.get('/configurations/adopted/versions/1')
   expect(parse(files[0].body).exporters).toEqual({ debug: expect.toBeOneOf([{}, null]) })
+
+  await agent.goto(agentUrl)
+  await button(agent, 'Revoke…').click()
+  await button(agent, 'Revoke agent').click()
+  await sees(agent, /^Revoked$/)
+  await button(agent, 'Allow again…').waitFor()
 })
 
 it('`ampora agents onboard` prints a working configuration and waits for the agent', async () => {

@@ -48,8 +48,11 @@ export function EnrollmentTokens() {
           run={() => revokeEnrollmentToken(revoking.id)}
           onClose={() => setRevoking(undefined)}
         >
-          {agents(revoking.used)} enrolled with it: they are disconnected at once and cannot come back. This cannot be
-          undone.
+          {agents(revoking.used)} enrolled with it.{' '}
+          {revoking.exchange_only
+            ? 'They keep their own credentials.'
+            : 'Those that still send it are disconnected at once and cannot come back.'}{' '}
+          If it has leaked, use <code>ampora enrollment revoke --with-agents</code> instead. This cannot be undone.
         </ConfirmDialog>
       )}
     </Section>
@@ -68,6 +71,7 @@ function List({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (toke
         <tr key={token.id}>
           <td>
             <b>{token.name}</b>
+            {token.exchange_only && <span className="quiet"> exchange only</span>}
           </td>
           {showsTeams && <TeamCell team={token.team} />}
           <td>{token.state}</td>
