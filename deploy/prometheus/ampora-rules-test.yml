@@ -78,6 +78,21 @@ tests:
               action: replace the files; the node reads them while it runs
 
   # In the remaining tests, the first hour is tolerable and the second is not.
+  - name: AmporaAgentCertificatesExpire
+    interval: 1m
+    input_series:
+      - {series: 'ampora_agent_certificates_expiring{job="ampora",instance="a"}', values: '0x40 2x80'}
+      - {series: 'ampora_agent_certificates_expiring{job="ampora",instance="b"}', values: '0x40 2x80'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaAgentCertificatesExpire, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaAgentCertificatesExpire
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: 2 connected agents have not renewed their certificates.
+              action: docs/identity.md explains how to find them; run ampora enroll on their hosts
+
   - name: AmporaNotScraped
     interval: 1m
     input_series:

@@ -112,6 +112,14 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
           action: replace the files; the node reads them while it runs
 
+      - alert: AmporaAgentCertificatesExpire
+        expr: max by (job, namespace) (ampora_agent_certificates_expiring{job="ampora"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} connected agents have not renewed their certificates."
+          action: docs/identity.md explains how to find them; run ampora enroll on their hosts
+
       - alert: AmporaNotScraped
         expr: absent(up{job="ampora"})
         for: 5m

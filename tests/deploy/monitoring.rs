@@ -8,16 +8,19 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use ampora_proto::wire::{AgentDescription, AgentToServer};
 use ampora_rest::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::{Cluster, Process, source};
+use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{items, output, text, wait_for};
 use crate::AMPORA;
-use crate::listeners::certificates::Authority;
+use crate::cli::host::{Host, exchange_token};
+use crate::listeners::certificates::{Authority, Home};
 
 const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/ampora.json");
@@ -145,6 +148,7 @@ fn every_alert_fires_and_every_panel_has_data() {
         wait_for(&query, || prometheus.has_result(&query.replace("$__rate_interval", "1h")));
     }
     trigger_node_alerts(&prometheus, &mut cluster);
+    trigger_certificate_alert(&prometheus);
     prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
 }
 
@@ -226,4 +230,28 @@ fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
     let follower = if cluster[2].leader() == 2 { 3 } else { 2 };
     cluster[follower].process.signal(Signal::STOP);
     wait_for("there is no leader", || prometheus.has_result("ALERTS{alertname='AmporaNoLeader'}"));
+}
+
+/// Scrapes a node of its own, whose only agent polls with its secret while its new certificate runs out.
+fn trigger_certificate_alert(prometheus: &Prometheus) {
+    let files = Home::new();
+    let node = files.start(&["opamp"], &["opamp.auth=token", "agents.certificate_lifetime_seconds=1"]);
+    fs::write(prometheus.home.path().join("targets.json"), json!([{"targets": [node.admin_addr]}]).to_string())
+        .unwrap();
+    let (host, url) =
+        (Host::new(files.dir(), ["/bin/true"; 2].map(Into::into)), format!("https://{}", node.opamp_addr));
+    let uid = host.enroll(&format!("--url={url} --ca-file=ca.pem"), &exchange_token(&node));
+    let secret = host.read("supervisor.ampora/secret");
+    host.enroll("--certificate", "");
+    let (instance_uid, agent_description) = (uid.as_bytes().to_vec().into(), Some(AgentDescription::default()));
+    let message = AgentToServer { instance_uid, agent_description, ..AgentToServer::default() };
+    fs::write(files.path("message"), message.encode_to_vec()).unwrap();
+    assert!(!prometheus.has_fired("AgentCertificatesExpire"));
+    wait_for("AgentCertificatesExpire", || {
+        let mut curl = Command::new("curl");
+        curl.args(["--noproxy", "*", "--cacert", "ca.pem", "--oauth2-bearer", &secret, "--output", "reply"]);
+        curl.args(["--header", "content-type: application/x-protobuf", "--data-binary", "@message"]);
+        drop(output(curl.arg(format!("{url}/v1/opamp")).current_dir(files.dir())));
+        prometheus.has_fired("AgentCertificatesExpire")
+    });
 }
