@@ -4,7 +4,9 @@
 
 use std::collections::VecDeque;
 
-use ampora_proto::wire::{AgentRemoteConfig, AgentToServer, RemoteConfigStatuses, ServerToAgent};
+use ampora_proto::wire::{
+    AgentRemoteConfig, AgentToServer, ConnectionSettingsOffers, RemoteConfigStatuses, ServerToAgent,
+};
 use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
@@ -235,6 +237,14 @@ impl<'a> Agent<'a> {
                 self.next();
             }
             self.offers.pop_front()
+        })
+    }
+
+    /// Repeats the full state until a reply has connection settings, and returns them.
+    pub(crate) fn first_settings(&mut self) -> Box<ConnectionSettingsOffers> {
+        until("connection settings", || {
+            let message = self.full();
+            self.request(&message).connection_settings
         })
     }
 

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ampora_proto::wire::{ServerErrorResponseType, ServerToAgent};
+use ampora_proto::wire::{ConnectionSettingsOffers, ServerErrorResponseType, ServerToAgent};
 use prost::Message;
 
 /// All capability bits that the protocol defines for servers.
@@ -56,9 +56,25 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
         let uid = &identification.new_instance_uid;
         assert!(uid.len() == 16 && uid.iter().any(|byte| *byte != 0), "a new UID has 16 bytes and is not zero");
     }
+    if let Some(offers) = &message.connection_settings {
+        check_settings(offers);
+    }
     if let Some(offer) = &message.remote_config {
         assert!(!offer.config_hash.is_empty(), "an offer has its hash");
         assert!(offer.config.is_some(), "an offer has its files");
+    }
+}
+
+/// Checks that connection settings have a hash and an interval, and leave the agent's TLS and proxy settings alone.
+fn check_settings(offers: &ConnectionSettingsOffers) {
+    assert!(!offers.hash.is_empty(), "settings have their hash");
+    if let Some(opamp) = &offers.opamp {
+        assert!(opamp.heartbeat_interval_seconds > 0, "an interval of 0 would switch heartbeats off");
+        assert!(opamp.tls.is_none() && opamp.proxy.is_none() && opamp.headers.is_none(), "{opamp:?}");
+        assert_eq!(opamp.destination_endpoint.is_empty(), opamp.certificate.is_none(), "{opamp:?}");
+    }
+    for signal in [&offers.own_metrics, &offers.own_logs, &offers.own_traces].into_iter().flatten() {
+        assert!(signal.tls.is_none() && signal.proxy.is_none() && signal.certificate.is_none(), "{signal:?}");
     }
 }
 

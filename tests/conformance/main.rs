@@ -12,6 +12,7 @@ mod document;
 mod http;
 mod invariants;
 mod messages;
+mod requester;
 mod row;
 mod rows;
 mod server;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
+use ampora_credentials::AgentSecret;
+use ampora_credentials::issuance::{self, NewProof};
 use ampora_test_kit::{Node, Response, memory_bytes};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::AMPORA;
 use crate::deadline::WAIT_TIMEOUT;
-use crate::http;
+use crate::{AMPORA, http, messages};
 
 /// The files of a configuration: name, content type and body.
 pub(crate) type Files<'a> = [(&'a str, &'a str, &'a [u8])];
@@ -71,10 +72,10 @@ impl Server {
     }
 
     /// Starts two nodes of one cluster. Only the first is a voter, so the cluster keeps its quorum if the second stops.
-    pub(crate) fn start_pair() -> [Server; 2] {
-        let peer_listen = "peer.listen=127.0.0.1:0";
-        let first = Server::start(&[peer_listen]);
-        let second = Server::start(&[peer_listen, &first.join_setting(1)]);
+    pub(crate) fn start_pair(settings: &[&str]) -> [Server; 2] {
+        let settings = [settings, &["peer.listen=127.0.0.1:0"]].concat();
+        let first = Server::start(&settings);
+        let second = Server::start(&[&settings[..], &[first.join_setting(1).as_str()]].concat());
         [first, second]
     }
 
@@ -173,6 +174,35 @@ impl Server {
         let created = self.post("/enrollment-tokens", &body).expect_status(201);
         let text = |field: &str| created[field].as_str().expect("a string field").to_owned();
         (text("id"), text("token"))
+    }
+
+    /// Asks for a new secret for an agent, as `ampora enroll` does. Returns the secret, or the status of the refusal.
+    pub(crate) fn exchange_token(&self, token: &str, agent: Uuid) -> Result<String, u16> {
+        let secret = AgentSecret { agent, random: ampora_base::entropy::bytes() };
+        let proof = Some(NewProof::SecretSha256(hex::encode(secret.hash())));
+        let body = json!(issuance::Request { instance_uid: agent, token: Some(token.to_owned()), proof }).to_string();
+        let headers = [("Content-Type", issuance::CONTENT_TYPE)];
+        match http::once(self.opamp_addr, "POST", Server::PATH, &headers, body.as_bytes()).status {
+            200 => Ok(secret.to_text()),
+            status => Err(status),
+        }
+    }
+
+    /// Returns the uid and the secret of a new agent.
+    pub(crate) fn issue_secret(&self) -> (Uuid, String) {
+        let (uid, (_, token)) = (messages::uid(), self.create_enrollment_token(&json!({"exchange_only": true})));
+        (uid, self.exchange_token(&token, uid).unwrap())
+    }
+
+    /// Revokes an agent.
+    pub(crate) fn revoke_agent(&self, uid: Uuid) {
+        self.post(&format!("/agents/{uid}/revoke"), &json!({})).expect_success();
+    }
+
+    /// Creates a group with telemetry for the agents whose `conf` label is `label`.
+    pub(crate) fn ask_for_telemetry(&self, label: &str) {
+        self.assign_yaml(label, "a: 1\n");
+        self.put_group_with(label, &json!({"telemetry": "on"}));
     }
 
     /// Revokes an enrollment token.

@@ -54,7 +54,7 @@ pub(crate) struct TlsServer {
 }
 
 impl TlsServer {
-    pub(crate) fn start() -> TlsServer {
+    pub(crate) fn start(settings: &[&str]) -> TlsServer {
         let files = TempDir::new().unwrap();
         let names = ["localhost".to_owned()];
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).unwrap();
@@ -63,9 +63,9 @@ impl TlsServer {
             fs::write(&path, pem).expect("the PEM file is written");
             format!("opamp.tls.{key}={}", path.display())
         };
-        let settings = [write("cert_file", cert.pem()), write("key_file", signing_key.serialize_pem())];
+        let tls = [write("cert_file", cert.pem()), write("key_file", signing_key.serialize_pem())];
         TlsServer {
-            server: Server::start(&settings.each_ref().map(String::as_str)),
+            server: Server::start(&[&tls.each_ref().map(String::as_str), settings].concat()),
             certificate: cert.der().clone(),
             _files: files,
         }
@@ -92,23 +92,40 @@ impl TlsServer {
 
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
+        self.poll_as(None, None, body).unwrap()
+    }
+
+    /// Polls on a new connection, with a token, and with a client certificate and its key in PEM. Fails with the status
+    /// of a refusal.
+    pub(crate) fn poll_as(
+        &self,
+        token: Option<&str>,
+        identity: Option<&str>,
+        body: &[u8],
+    ) -> Result<ServerToAgent, u16> {
         let certificate = reqwest::Certificate::from_der(&self.certificate).unwrap();
-        let url = format!("https://localhost:{}/v1/opamp", self.server.opamp_addr.port());
+        let mut client = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).tls_certs_only([certificate]);
+        if let Some(pem) = identity {
+            client = client.identity(reqwest::Identity::from_pem(pem.as_bytes()).unwrap());
+        }
         let polling = async {
-            let client = reqwest::Client::builder()
-                .no_proxy()
-                .timeout(WAIT_TIMEOUT)
-                .tls_certs_only([certificate])
-                .build()
-                .unwrap();
-            let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
+            let mut request = client.build().unwrap().post(self.url()).header(PROTOBUF.0, PROTOBUF.1);
+            if let Some(token) = token {
+                request = request.bearer_auth(token);
+            }
             let response = request.body(body.to_vec()).send().await.unwrap();
             assert_eq!(response.version(), reqwest::Version::HTTP_2);
-            assert_eq!(response.status(), 200);
-            response.bytes().await.expect("a body")
+            match response.status().as_u16() {
+                200 => Ok(read_body(&response.bytes().await.expect("a body"))),
+                status => Err(status),
+            }
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        read_body(&runtime.unwrap().block_on(polling))
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(polling)
+    }
+
+    /// Returns the URL at which agents poll.
+    pub(crate) fn url(&self) -> String {
+        format!("https://localhost:{}{}", self.server.opamp_addr.port(), Server::PATH)
     }
 
     /// Sends bytes over TLS and reads until `is_complete` returns true. Returns the negotiated protocol and the

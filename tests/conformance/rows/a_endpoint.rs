@@ -111,7 +111,7 @@ fn c_006_both_at_once() {
 }
 
 fn c_007_protocols_inside_tls() {
-    let secure = TlsServer::start();
+    let secure = TlsServer::start(&[]);
     for (offered, negotiated) in
         [(&[][..], None), (&["http/1.1"], Some("http/1.1")), (&["spdy/1", "http/1.1"], Some("http/1.1"))]
     {
@@ -125,7 +125,7 @@ fn c_007_protocols_inside_tls() {
 }
 
 fn c_008_plain_and_tls() {
-    let (plain, secure) = (server::shared(), TlsServer::start());
+    let (plain, secure) = (server::shared(), TlsServer::start(&[]));
     let has_full_head = |response: &[u8]| response.windows(4).any(|end| end == b"\r\n\r\n");
     for (request, status_line) in
         [(upgrade(), "HTTP/1.1 101 "), (poll(&messages::bare(messages::uid(), 0).encode_to_vec()), "HTTP/1.1 200 ")]

@@ -193,7 +193,7 @@ fn c_050_new_connection_each_time() {
 }
 
 fn c_051_polls_to_any_node() {
-    let nodes = Server::start_pair();
+    let nodes = Server::start_pair(&[]);
     assert!((0..5).any(|_| polls_keep_one_session(&nodes)), "forwarded polls timed out in every attempt");
 }
 

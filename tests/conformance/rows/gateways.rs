@@ -16,6 +16,7 @@ use crate::ws::{End, Ws};
 /// The tests by name.
 pub(crate) const GATEWAY_TESTS: &[(&str, fn())] = &[
     ("agents_behind_a_gateway_enroll_with_their_own_tokens", agents_behind_a_gateway_enroll_with_their_own_tokens),
+    ("agents_behind_a_gateway_use_their_own_secrets", agents_behind_a_gateway_use_their_own_secrets),
     ("a_gateway_cannot_reach_agents_of_other_tokens", a_gateway_cannot_reach_agents_of_other_tokens),
     ("failures_behind_a_gateway_are_counted_and_limited", failures_behind_a_gateway_are_counted_and_limited),
     ("a_gateway_needs_no_tokens_if_agents_need_none", a_gateway_needs_no_tokens_if_agents_need_none),
@@ -99,6 +100,22 @@ fn agents_behind_a_gateway_enroll_with_their_own_tokens() {
     gateway.ask("4", &bearer(&blue));
     assert_eq!(gateway.answer("4")["accept"], true);
     assert_eq!(gateway.zone(&server, blue_uid), "blue");
+}
+
+fn agents_behind_a_gateway_use_their_own_secrets() {
+    let server = server::with_token_auth();
+    let [(first, first_secret), (second, second_secret), (absent, _)] = [(); 3].map(|()| server.issue_secret());
+    let mut gateway = Gateway::connect(&server);
+    for (request, secret) in [("1", &first_secret), ("2", &second_secret)] {
+        gateway.ask(request, &bearer(secret));
+        assert_eq!(gateway.answer(request)["accept"], true, "a secret names its agent, so it needs no turn");
+    }
+    gateway.zone(&server, second);
+    gateway.zone(&server, first);
+    assert!(messages::is_bad_request(&gateway.forward(absent, 0)));
+    server.revoke_agent(first);
+    assert!(messages::is_bad_request(&gateway.forward(first, 100)));
+    assert_eq!(gateway.forward(second, 100).error_response, None);
 }
 
 fn a_gateway_cannot_reach_agents_of_other_tokens() {

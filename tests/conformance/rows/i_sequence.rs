@@ -200,7 +200,7 @@ fn c_100_repeated_requests_are_rate_limited() {
 fn c_101_agents_that_move_to_another_node() {
     // a node hands over the sequence numbers when it shuts down, but not when it is killed
     for (end_node, requests_max) in [(stop as fn(Server), 0), (drop, 1)] {
-        let [remaining_node, leaving_node] = Server::start_pair();
+        let [remaining_node, leaving_node] = Server::start_pair(&[]);
         let moving_agents = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaving_node, via);
             agent.send_heartbeats(3);

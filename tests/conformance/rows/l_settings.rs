@@ -1,10 +1,15 @@
-//! Groups L (connection settings), which only own telemetry uses, and M (credentials), which is not supported yet.
+//! L. Connection settings: their hash, their status, and the settings that an offer leaves alone.
 
-use crate::row::{Row, elsewhere, open};
+use ampora_proto::capabilities::agent::{REPORTS_CONNECTION_SETTINGS_STATUS, REPORTS_OWN_METRICS};
+use ampora_proto::wire::{ConnectionSettingsOffers, ConnectionSettingsStatus, ConnectionSettingsStatuses};
+use bytes::Bytes;
+use serde_json::json;
 
-const SETTINGS: &str = "only settings for own telemetry are offered, and without TLS or proxy settings";
-const STATUS: &str = "supervisors report no status for own telemetry, so the server remembers its offer instead";
-const CREDENTIALS: &str = "credentials are not issued to agents yet (a later step)";
+use crate::agent::{Agent, Via};
+use crate::deadline::until;
+use crate::messages;
+use crate::row::{Row, elsewhere, open, row};
+use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
     elsewhere!(
@@ -28,12 +33,7 @@ pub(crate) const ROWS: &[Row] = &[
         "tests/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
-    open!(
-        146,
-        "derived",
-        "The hash is the same on every node and after a restart.",
-        "the hash is that of the settings, and no test compares it across nodes"
-    ),
+    row!(146, "derived", "The hash is the same on every node and after a restart.", c_146_same_hash_everywhere),
     elsewhere!(
         147,
         "derived",
@@ -41,7 +41,12 @@ pub(crate) const ROWS: &[Row] = &[
         "tests/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
-    open!(148, "MUST", "The settings are offered if the reported hash differs from their hash.", STATUS),
+    row!(
+        148,
+        "MUST",
+        "The settings are offered if the reported hash differs from their hash.",
+        c_148_offered_if_the_hash_differs
+    ),
     elsewhere!(
         149,
         "derived",
@@ -63,8 +68,18 @@ pub(crate) const ROWS: &[Row] = &[
         "tests/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
-    open!(152, "derived", "The status is stored for each hash, and a failed hash is not offered again.", STATUS),
-    open!(153, "derived", "A status for an older hash does not apply to the newer one.", STATUS),
+    row!(
+        152,
+        "derived",
+        "A hash that the agent reports as failed is not offered again.",
+        c_152_a_failed_hash_is_not_repeated
+    ),
+    row!(
+        153,
+        "derived",
+        "A status for an older hash does not apply to the newer one.",
+        c_153_a_failure_does_not_block_other_settings
+    ),
     elsewhere!(
         154,
         "derived",
@@ -79,43 +94,128 @@ pub(crate) const ROWS: &[Row] = &[
         "tests/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
-    open!(156, "MUST", "Certificates and keys are PEM and complete.", SETTINGS),
-    open!(157, "derived", "A certificate in use is repeated when other settings change.", SETTINGS),
-    open!(158, "SHOULD", "Omitted TLS and proxy settings do not change those of the agent.", SETTINGS),
-    open!(159, "MUST", "Proxy settings have a URL.", SETTINGS),
-    open!(160, "derived", "TLS versions and cipher suites are written in the forms that agents read.", SETTINGS),
-    open!(161, "derived", "Verification is never switched off by default.", SETTINGS),
-    open!(162, "may", "Other connections are offered by name to agents that accept them.", SETTINGS),
-    open!(163, "must", "New credentials are stored before they are offered.", CREDENTIALS),
-    open!(164, "MUST", "An offer for the OpAMP connection always has a valid endpoint.", CREDENTIALS),
-    open!(
-        165,
-        "derived",
-        "An offer for the OpAMP connection is complete, because clients replace their settings with it.",
-        CREDENTIALS
+    elsewhere!(
+        156,
+        "MUST",
+        "Certificates and keys are PEM and complete.",
+        "tests/conformance/rows/n_requests.rs",
+        ["c_184_answered_with_a_certificate"]
     ),
-    open!(166, "must", "Old and new credentials both work until the agent has switched.", CREDENTIALS),
-    open!(167, "must", "Old credentials are revoked after the new ones were used.", CREDENTIALS),
-    open!(168, "derived", "Old credentials stay valid for an agent that does not switch.", CREDENTIALS),
-    open!(169, "derived", "Every node knows a credential before it is offered.", CREDENTIALS),
-    open!(170, "derived", "An agent keeps its identity when it switches credentials.", CREDENTIALS),
-    open!(171, "MAY", "An agent can be sent to another server.", CREDENTIALS),
-    open!(172, "may", "A client without credentials can be trusted on first use and approved.", CREDENTIALS),
+    elsewhere!(
+        157,
+        "derived",
+        "A certificate in use is not replaced when other settings change.",
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
+    ),
+    elsewhere!(
+        158,
+        "SHOULD",
+        "Omitted TLS and proxy settings do not change those of the agent.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
+    elsewhere!(
+        159,
+        "MUST",
+        "Proxy settings have a URL, or are omitted.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
+    elsewhere!(
+        160,
+        "derived",
+        "TLS versions and cipher suites are written in the forms that agents read, or are omitted.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
+    elsewhere!(
+        161,
+        "derived",
+        "Verification is never switched off by default.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
     open!(
-        173,
+        162,
         "may",
-        "A bootstrap credential is exchanged for a credential that is specific to the agent.",
-        CREDENTIALS
+        "Other connections are offered by name to agents that accept them.",
+        "the settings of exporters belong to the configuration, and no supervisor accepts other connections"
     ),
-    open!(174, "may", "Revoked credentials end the connection and are refused from then on.", CREDENTIALS),
-    open!(175, "MUST", "Other destinations are informed of revocations.", CREDENTIALS),
-    open!(176, "must", "Issued certificates are trusted by the servers for which they are intended.", CREDENTIALS),
-    open!(177, "recommended", "The key of the certificate authority is not stored on the server.", CREDENTIALS),
-    open!(
-        178,
-        "derived",
-        "Issued certificates have unique serial numbers, an expiry date, and the key usage for clients.",
-        CREDENTIALS
-    ),
-    open!(179, "derived", "The rate of offers is limited, because each one makes the client reconnect.", CREDENTIALS),
 ];
+
+/// Lets an agent report the status of its connection settings and its own metrics.
+fn capable(mut agent: Agent<'_>) -> Agent<'_> {
+    agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_CONNECTION_SETTINGS_STATUS;
+    agent
+}
+
+/// Returns a polling agent that runs its configuration, and the hash of the settings that it was offered.
+fn offered(server: &Server) -> (Agent<'_>, Bytes) {
+    let mut agent = capable(Agent::new(server, Via::Http));
+    server.ask_for_telemetry(&agent.label);
+    let hash = agent.first_settings().hash;
+    agent.apply_offer();
+    (agent, hash)
+}
+
+fn status(hash: &[u8], status: ConnectionSettingsStatuses) -> Option<ConnectionSettingsStatus> {
+    let last_connection_settings_hash = Bytes::copy_from_slice(hash);
+    Some(ConnectionSettingsStatus { last_connection_settings_hash, status: status.into(), ..Default::default() })
+}
+
+/// Reports the status of settings, and returns the settings in the reply.
+fn report(agent: &mut Agent<'_>, hash: &[u8], outcome: ConnectionSettingsStatuses) -> Option<ConnectionSettingsOffers> {
+    agent
+        .send_part(|message| message.connection_settings_status = status(hash, outcome))
+        .connection_settings
+        .map(|it| *it)
+}
+
+fn c_146_same_hash_everywhere() {
+    let (uid, label) = (messages::uid(), messages::name());
+    let hash_at = |server: &Server| {
+        let mut agent = capable(Agent::with_uid(server, Via::WebSocket, uid, label.clone()));
+        let mut settings = agent.hello().connection_settings.map(|it| *it);
+        until("an offer", || {
+            let unknown: [u8; 32] = ampora_base::entropy::bytes();
+            settings.take().or_else(|| report(&mut agent, &unknown, ConnectionSettingsStatuses::Applied))
+        })
+        .hash
+    };
+    let [first, second] = Server::start_pair(&[]);
+    first.ask_for_telemetry(&label);
+    let hash = hash_at(&first);
+    assert_eq!(hash_at(&second), hash);
+    second.stop();
+    assert_eq!(hash_at(&first.stop_and_restart()), hash);
+}
+
+fn c_148_offered_if_the_hash_differs() {
+    let server = server::shared();
+    let (mut agent, hash) = offered(&server);
+    assert_eq!(report(&mut agent, &hash, ConnectionSettingsStatuses::Applied), None);
+    let repeated = until("the offer", || report(&mut agent, b"other", ConnectionSettingsStatuses::Applied));
+    assert_eq!(repeated.hash, hash);
+    assert_eq!(report(&mut agent, b"other", ConnectionSettingsStatuses::Applied), None, "it is repeated once");
+}
+
+fn c_152_a_failed_hash_is_not_repeated() {
+    let server = server::shared();
+    let (mut agent, hash) = offered(&server);
+    assert_eq!(report(&mut agent, &hash, ConnectionSettingsStatuses::Failed), None);
+    // Without the status, an agent that has restarted would get the offer again.
+    agent.sequence = 0;
+    let failed = status(&hash, ConnectionSettingsStatuses::Failed);
+    let mut replies = vec![agent.hello_with(|message| message.connection_settings_status.clone_from(&failed))];
+    replies.extend(agent.send_heartbeats(3));
+    assert!(replies.iter().all(|reply| reply.connection_settings.is_none()), "{replies:?}");
+}
+
+fn c_153_a_failure_does_not_block_other_settings() {
+    let server = server::shared();
+    let (mut agent, hash) = offered(&server);
+    report(&mut agent, &hash, ConnectionSettingsStatuses::Failed);
+    server.put_group_with(&agent.label, &json!({"telemetry": "off"}));
+    assert_ne!(until("other settings", || report(&mut agent, &hash, ConnectionSettingsStatuses::Failed)).hash, hash);
+}

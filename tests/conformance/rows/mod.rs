@@ -22,6 +22,7 @@ mod k_bodies;
 mod k_offers;
 mod k_rules;
 mod l_settings;
+mod m_credentials;
 mod n_requests;
 mod p_liveness;
 mod q_packages;
@@ -69,6 +70,7 @@ pub(crate) fn all() -> Vec<Row> {
         k_offers::ROWS,
         k_bodies::ROWS,
         l_settings::ROWS,
+        m_credentials::ROWS,
         n_requests::ROWS,
         p_liveness::ROWS,
         q_packages::ROWS,

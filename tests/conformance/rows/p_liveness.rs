@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
+use ampora_proto::wire::OpAmpConnectionSettings;
 use ampora_test_kit::Stopwatch;
 use prost::Message;
 
@@ -9,11 +11,9 @@ use crate::AMPORA;
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::{Latencies, until};
 use crate::messages;
-use crate::row::{Row, open, row};
+use crate::row::{Row, elsewhere, row};
 use crate::server::{self, Server};
 use crate::ws::{PING, PONG};
-
-const OFFERS: &str = "requires connection settings offers (a later step)";
 
 pub(crate) const ROWS: &[Row] = &[
     row!(
@@ -22,10 +22,28 @@ pub(crate) const ROWS: &[Row] = &[
         "Silence is no sign of failure if an agent on a WebSocket has never sent heartbeats.",
         c_205_silence_without_heartbeats
     ),
-    open!(206, "MAY", "The heartbeat interval may be offered.", OFFERS),
-    open!(207, "derived", "Every offer for the OpAMP connection contains the heartbeat interval.", OFFERS),
-    open!(208, "derived", "The interval is always explicit.", OFFERS),
-    open!(209, "derived", "Plain-HTTP clients refuse an interval of 0.", OFFERS),
+    row!(206, "MAY", "The heartbeat interval may be offered.", c_206_the_interval_is_offered_alone),
+    elsewhere!(
+        207,
+        "derived",
+        "Every offer for the OpAMP connection contains the heartbeat interval.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
+    elsewhere!(
+        208,
+        "derived",
+        "The interval is always explicit.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
+    elsewhere!(
+        209,
+        "derived",
+        "Plain-HTTP clients refuse an interval of 0.",
+        "tests/conformance/invariants.rs",
+        ["check_settings"]
+    ),
     row!(
         210,
         "should not",
@@ -136,4 +154,20 @@ fn c_215_simultaneous_heartbeats() {
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
     until("all sessions are counted", || server.metric(sessions) == AGENTS as f64);
+}
+
+fn c_206_the_interval_is_offered_alone() {
+    let server = Server::start(&["opamp.heartbeat_interval_seconds=45"]);
+    for via in BOTH {
+        assert_eq!(Agent::new(&server, via).hello().connection_settings, None, "the agent sends no heartbeats");
+        let mut agent = Agent::new(&server, via);
+        agent.capabilities |= REPORTS_HEARTBEAT;
+        let alone = OpAmpConnectionSettings { heartbeat_interval_seconds: 45, ..Default::default() };
+        assert_eq!(agent.first_settings().opamp, Some(alone));
+        assert!(agent.send_heartbeats(2).iter().all(|reply| reply.connection_settings.is_none()));
+    }
+    let default = server::shared();
+    let mut agent = Agent::new(&default, Via::Http);
+    agent.capabilities |= REPORTS_HEARTBEAT;
+    assert_eq!(agent.hello().connection_settings, None, "an agent keeps its own interval by default");
 }

@@ -19,12 +19,7 @@ pub(crate) const ROWS: &[Row] = &[
         "Keys for code signing are not on the server.",
         "there are no packages yet (a later step)"
     ),
-    open!(
-        323,
-        "recommended",
-        "The key of the authority for client certificates is stored separately.",
-        "credentials are not issued yet (a later step)"
-    ),
+    open!(323, "recommended", "The key of the authority for client certificates is stored separately.", "see C-177"),
     row!(
         324,
         "derived",
