@@ -174,7 +174,8 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         Self::launch(dir, collector_version)
     }
 
-    fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
+    /// Starts a supervisor with the file `supervisor.yaml` in `dir`.
+    pub(crate) fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
         let program = collector_version.build("supervisor").join("opampsupervisor");
         let words = [program.to_str().unwrap(), "--config", "supervisor.yaml"];
         Self { process: Process::with_children(dir, "supervisor", &words), dir: dir.to_owned() }

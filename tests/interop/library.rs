@@ -111,10 +111,15 @@ impl Agent {
 
     /// Starts an agent with a stored instance UID and the value of its header `Authorization`.
     pub(crate) fn enrolled(dir: &Path, endpoint: &str, library: Library, uid: Uuid, authorization: &str) -> Self {
+        let (uid, authorization) = (format!("INSTANCE_UID={uid}"), format!("AUTHORIZATION={authorization}"));
+        Self::with_variables(dir, endpoint, library, &[&uid, &authorization])
+    }
+
+    /// Starts an agent with these environment variables, each as `NAME=VALUE`.
+    pub(crate) fn with_variables(dir: &Path, endpoint: &str, library: Library, variables: &[&str]) -> Self {
         let name = library.name();
         let program = build(name).join(name).display().to_string();
-        let (uid, authorization) = (format!("INSTANCE_UID={uid}"), format!("AUTHORIZATION={authorization}"));
-        let process = Process::with_children(dir, "agent", &[&uid, &authorization, &program, endpoint, name]);
+        let process = Process::with_children(dir, "agent", &[variables, &[program.as_str(), endpoint, name]].concat());
         let transport = if endpoint.starts_with("ws") { Transport::WebSocket } else { Transport::Http };
         Self::from_process(process, dir, library, transport)
     }

@@ -16,6 +16,8 @@ mod clients;
 mod collector_files;
 mod configurations;
 mod contact;
+mod credentials;
+mod daemonset;
 mod data_gate;
 mod dispatches;
 mod documented;

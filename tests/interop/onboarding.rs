@@ -1,5 +1,5 @@
 //! Runs the official programs and client libraries with the texts that `ampora agents onboard` prints, and restarts
-//! them after the token has expired.
+//! them after the token has ended.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,18 +11,18 @@ use ampora_rest::enrollment_tokens::{
 };
 use ampora_rest::onboarding::Onboarding;
 use ampora_test_kit::{Output, eventually};
-use serde_json::Value;
 use uuid::Uuid;
 
-use super::clients::{Collector, CollectorVersion, Supervisor, build};
+use super::clients::{Collector, CollectorVersion, Supervisor};
+use super::credentials::real_host;
 use super::documented::{PIPELINES, replace_all};
 use super::testbed::{REJECTED_CONFIG, Testbed};
 
 /// The printed texts of all steps.
-struct Instructions(Vec<String>);
+pub(super) struct Instructions(Vec<String>);
 
 impl Instructions {
-    fn print(testbed: &Testbed, kind: &str) -> Self {
+    pub(super) fn print(testbed: &Testbed, kind: &str) -> Self {
         let printed = testbed.node.run(&["agents", "onboard", "--kind", kind, "--no-wait", "-o", "json"]);
         let printed: Onboarding = serde_json::from_str(&printed).unwrap();
         Self(printed.steps.into_iter().map(|step| step.text).collect())
@@ -62,7 +62,7 @@ impl Instructions {
     }
 
     /// Returns the first step that contains `part`.
-    fn step(&self, part: &str) -> &str {
+    pub(super) fn step(&self, part: &str) -> &str {
         self.0.iter().find(|text| text.contains(part)).expect(part)
     }
 
@@ -70,16 +70,6 @@ impl Instructions {
     fn step_on(&self, host: &Path, part: &str) -> String {
         let below_host = |text: String, path: &str| text.replace(path, &format!("{}{path}", host.display()));
         ["/etc/", "/var/"].into_iter().fold(self.step(part).replace("sudo ", ""), below_host)
-    }
-
-    /// Starts the supervisor of `host` in the working directory with this name.
-    fn start_supervisor(&self, host: &Path, working_directory: &str) -> Supervisor {
-        let dir = host.join(working_directory);
-        fs::create_dir_all(&dir).unwrap();
-        // A busy machine needs more time than the default.
-        let collector = format!("{}\n  bootstrap_timeout: 30s", build("collector").join("otelcol-quiet").display());
-        let settings = replace_all(&self.step_on(host, "capabilities:"), &[("/usr/bin/otelcol-contrib", &collector)]);
-        Supervisor::run(&dir, CollectorVersion::Newest, &settings)
     }
 
     /// Follows the steps for the extension on `host`, and starts its collector.
@@ -103,14 +93,19 @@ fn wait_for_all(testbed: &Testbed, count: usize, state: AgentState) -> Vec<Uuid>
 #[test]
 fn an_onboarded_supervisor_returns_after_a_restart_and_names_the_cause_of_a_crash() {
     let testbed = Testbed::new(&["opamp.auth=token"]);
-    let mut instructions = Instructions::print(&testbed, "supervisor");
-    let host = testbed.client_dir("host");
-    let supervisor = instructions.enroll_until_expiry(&testbed, 1, |texts| texts.start_supervisor(&host, "first"));
+    let instructions = Instructions::print(&testbed, "supervisor");
+    let host = real_host(&testbed.client_dir("host"), CollectorVersion::Newest);
+    let (token, options) = instructions.value_after("echo ").split_once(" | sudo ampora enroll ").unwrap();
+    host.enroll(&replace_all(options, &[("--token-file -", "")]), token);
+    let supervisor = Supervisor::restart(&host.dir);
     let uids = wait_for_all(&testbed, 1, AgentState::Connected);
     supervisor.stop();
     wait_for_all(&testbed, 1, AgentState::Disconnected);
 
-    let _supervisor = instructions.start_supervisor(&host, "second");
+    let token = testbed.node.read(&LIST_ENROLLMENT_TOKENS.call()).items.remove(0);
+    assert!(token.exchange_only && token.expires_at.is_some(), "{token:?}");
+    testbed.node.call(&DELETE_ENROLLMENT_TOKEN.at([&token.id]));
+    let _supervisor = Supervisor::restart(&host.dir);
     assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
     testbed.deploy(REJECTED_CONFIG);
     testbed.node.until_agent(uids[0], "the error names the cause", |agent| {
@@ -131,32 +126,6 @@ fn collectors_that_share_one_text_have_their_own_uids_and_keep_them() {
 
     let _collectors = start(&instructions);
     assert_eq!(wait_for_all(&testbed, 2, AgentState::Connected), uids);
-}
-
-#[test]
-fn pods_keep_their_uid_on_the_volume_and_have_a_token_that_does_not_expire() {
-    let testbed = Testbed::new(&["opamp.auth=token"]);
-    let instructions = Instructions::print(&testbed, "kubernetes");
-    let token = &testbed.node.read(&LIST_ENROLLMENT_TOKENS.call()).items[0];
-    assert!(token.expires_at.is_none() && token.uses.is_none(), "{token:?}");
-    let pod = testbed.client_dir("pod");
-    let supervisor = instructions.start_supervisor(&pod, "first");
-    let uids = wait_for_all(&testbed, 1, AgentState::Connected);
-    supervisor.stop();
-    wait_for_all(&testbed, 1, AgentState::Disconnected);
-
-    // The next pod gets only the volume.
-    let next_pod = testbed.client_dir("next-pod");
-    let [volume, next_volume] = [&pod, &next_pod].map(|root| {
-        let manifest: Value = yaml_serde::from_str(&instructions.step_on(root, "StatefulSet")).unwrap();
-        let mounts = manifest["spec"]["template"]["spec"]["containers"][0]["volumeMounts"].as_array().unwrap();
-        PathBuf::from(mounts.iter().find(|mount| mount["name"] == "data").unwrap()["mountPath"].as_str().unwrap())
-    });
-    assert!(next_volume.starts_with(&next_pod));
-    fs::create_dir_all(next_volume.parent().unwrap()).unwrap();
-    fs::rename(volume, next_volume).unwrap();
-    let _supervisor = instructions.start_supervisor(&next_pod, "first");
-    assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
 }
 
 mod nightly {

@@ -11,9 +11,9 @@ use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 use crate::listeners::certificates::Home;
 
 /// Starts a node whose listener for agents uses the certificate in `files`.
-fn testbed_with(files: &Home) -> Testbed {
+pub(super) fn testbed_with(files: &Home, settings: &[&str]) -> Testbed {
     let set = |key: &str| format!("opamp.tls.{key}_file={}", files.path(&format!("{key}.pem")).display());
-    Testbed::new(&[&set("cert"), &set("key")])
+    Testbed::new(&[&[set("cert").as_str(), &set("key")], settings].concat())
 }
 
 /// Issues a new certificate and waits until the node uses it.
@@ -27,7 +27,7 @@ fn renew(files: &Home, testbed: &Testbed) {
 
 fn check_supervisor(transport: Transport) {
     let files = Home::new();
-    let testbed = testbed_with(&files);
+    let testbed = testbed_with(&files, &[]);
     let dir = testbed.client_dir("agent");
     let authority = files.path("ca.pem");
     let supervisor = Supervisor::secure(&dir, &testbed.opamp, transport, &authority);
@@ -54,7 +54,7 @@ fn a_supervisor_connects_by_https_with_a_private_authority() {
 
 fn check_go_agent(transport: Transport) {
     let files = Home::new();
-    let testbed = testbed_with(&files);
+    let testbed = testbed_with(&files, &[]);
     let dir = testbed.client_dir("agent");
     let agent = Agent::secure(&dir, &testbed.opamp, transport, Path::new(&files.path("ca.pem")));
     let uid = agent.uid();
@@ -83,7 +83,7 @@ fn a_go_agent_connects_by_https() {
 #[test]
 fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let (files, other_files) = (Home::new(), Home::new());
-    let secure = testbed_with(&files);
+    let secure = testbed_with(&files, &[]);
     let plain = Testbed::new(&[]);
     let (transport, authority) = (Transport::WebSocket, other_files.path("ca.pem"));
     let opamp = &secure.opamp;

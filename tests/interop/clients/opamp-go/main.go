@@ -1,10 +1,18 @@
 // An agent on opamp-go, the same with every version of it: opamp-go ENDPOINT NAME. It keeps what it is told to run in
 // applied.yaml, refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
-// The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity.
+// The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity. With CERTIFICATE_FILE, it presents
+// the certificate and key in that file, or requests a certificate and stores both there.
 package main
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"os"
@@ -85,6 +93,31 @@ func (a *agent) apply(config *protobufs.AgentConfigMap) error {
 	return os.WriteFile(applied, body, 0o600)
 }
 
+// requestCertificate asks for a certificate until one is stored in file. It returns the callback for the offer.
+func (a *agent) requestCertificate(uid uuid.UUID, file string) func(context.Context, *protobufs.OpAMPConnectionSettings) error {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	check(err)
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: uid.String()}}, key)
+	check(err)
+	request := &protobufs.CertificateRequest{Csr: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})}
+	go func() {
+		for range time.Tick(pollingInterval) {
+			if _, err := os.Stat(file); err == nil {
+				return
+			}
+			opamp := &protobufs.OpAMPConnectionSettingsRequest{CertificateRequest: request}
+			check(a.client.RequestConnectionSettings(&protobufs.ConnectionSettingsRequest{Opamp: opamp}))
+		}
+	}()
+	return func(_ context.Context, settings *protobufs.OpAMPConnectionSettings) error {
+		both := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), settings.GetCertificate().GetCert()...)
+		check(os.WriteFile(file+".new", both, 0o600))
+		return os.Rename(file+".new", file)
+	}
+}
+
 func text(key, value string) *protobufs.KeyValue {
 	any := &protobufs.AnyValue{Value: &protobufs.AnyValue_StringValue{StringValue: value}}
 	return &protobufs.KeyValue{Key: key, Value: any}
@@ -126,17 +159,29 @@ func main() {
 		protobufs.AgentCapabilities_AgentCapabilities_ReportsHealth |
 		protobufs.AgentCapabilities_AgentCapabilities_ReportsHeartbeat |
 		protobufs.AgentCapabilities_AgentCapabilities_ReportsStatus
+	var tlsConfig *tls.Config
+	var onSettings func(context.Context, *protobufs.OpAMPConnectionSettings) error
+	if file, ok := os.LookupEnv("CERTIFICATE_FILE"); ok {
+		if pair, err := tls.LoadX509KeyPair(file, file); err == nil {
+			tlsConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
+		} else {
+			capabilities |= protobufs.AgentCapabilities_AgentCapabilities_AcceptsOpAMPConnectionSettings
+			onSettings = a.requestCertificate(uid, file)
+		}
+	}
 	check(a.client.SetCapabilities(&capabilities))
 	err := a.client.Start(context.Background(), types.StartSettings{
 		OpAMPServerURL: endpoint,
 		Header:         header,
+		TLSConfig:      tlsConfig,
 		InstanceUid:    types.InstanceUid(uid),
 		Callbacks: types.Callbacks{
-			OnConnect:          func(context.Context) { say("connected", "") },
-			OnConnectFailed:    func(_ context.Context, err error) { say("failed", err) },
-			OnError:            func(_ context.Context, err *protobufs.ServerErrorResponse) { say("error", err) },
-			OnMessage:          a.message,
-			GetEffectiveConfig: a.effective,
+			OnConnect:                 func(context.Context) { say("connected", "") },
+			OnConnectFailed:           func(_ context.Context, err error) { say("failed", err) },
+			OnError:                   func(_ context.Context, err *protobufs.ServerErrorResponse) { say("error", err) },
+			OnOpampConnectionSettings: onSettings,
+			OnMessage:                 a.message,
+			GetEffectiveConfig:        a.effective,
 		},
 	})
 	if err != nil {

@@ -1,0 +1,227 @@
+//! Tests `ampora enroll`: the files that it writes, repeated and interrupted runs, refusals, and systemd units.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use ampora_proto::wire::{AgentDescription, AgentToServer, ServerToAgent};
+use ampora_test_kit::{Node, TestProvider, eventually, free_port, http_client};
+use prost::Message;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::assert_contains;
+use super::host::{Host, exchange_token};
+use crate::AMPORA;
+use crate::listeners::certificates::Home;
+
+const SECRET: &str = "supervisor.ampora/secret";
+const PENDING: &str = "supervisor.ampora/pending";
+
+/// Returns a host whose programs never run.
+fn new_host(node: &Node, name: &str) -> Host {
+    Host::new(&node.home().join(name), ["/bin/true".into(), "/usr/bin/otelcol-contrib".into()])
+}
+
+/// Starts a node that needs tokens. Returns it with a token and the option for its address.
+fn start() -> (Node, String, String) {
+    let node = AMPORA.start(&["opamp.auth=token"]);
+    let (token, url) = (exchange_token(&node), format!("--url=ws://{}", node.opamp_addr));
+    (node, token, url)
+}
+
+/// Returns whether a poll with this uid and secret is answered without an error.
+fn is_served(node: &Node, uid: Uuid, secret: &str) -> bool {
+    let (instance_uid, agent_description) = (uid.as_bytes().to_vec().into(), Some(AgentDescription::default()));
+    let message = AgentToServer { instance_uid, agent_description, ..AgentToServer::default() };
+    let polling = async {
+        let request = http_client().post(format!("http://{}/v1/opamp", node.opamp_addr)).bearer_auth(secret);
+        let request = request.header("content-type", "application/x-protobuf").body(message.encode_to_vec());
+        let response = request.send().await.unwrap();
+        response.status() == 200
+            && ServerToAgent::decode(response.bytes().await.unwrap()).unwrap().error_response.is_none()
+    };
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(polling)
+}
+
+/// Polls until the agent is listed, and the cluster has recorded that it uses this secret.
+fn connect(node: &Node, uid: Uuid, secret: &str) {
+    eventually("the secret is in use", || {
+        assert!(is_served(node, uid, secret));
+        let agent = node.try_get(&format!("/agents/{uid}"));
+        agent["state"] == "connected" && agent["credential"]["state"] == "valid"
+    });
+}
+
+fn uses(node: &Node) -> Value {
+    node.get("/enrollment-tokens")["items"][0]["used"].clone()
+}
+
+#[test]
+fn a_host_gets_one_secret_however_often_it_enrolls() {
+    let (node, token, url) = start();
+    let host = new_host(&node, "host");
+    let uid = host.enroll(&url, &token);
+    let (settings, secret) = (host.read("supervisor.yaml"), host.read(SECRET));
+    connect(&node, uid, &secret);
+    assert!(!is_served(&node, uid, &token));
+    assert_eq!(host.settings()["agent"]["instance_id"], uid.to_string());
+    assert!(!settings.contains(&secret) && !settings.contains(&token) && !node.log().contains(&secret));
+    assert_eq!(fs::metadata(host.dir.join(SECRET)).unwrap().permissions().mode() & 0o777, 0o600);
+
+    for (options, token) in [(url.as_str(), token.as_str()), ("", "")] {
+        assert_eq!(host.try_enroll(options, token).ok(), format!("agent {uid} has a secret\n"));
+    }
+    assert_eq!((host.read("supervisor.yaml"), host.read(SECRET), uses(&node)), (settings, secret.clone(), json!(1)));
+
+    assert_eq!(host.enroll("--rotate", ""), uid);
+    assert!(is_served(&node, uid, &secret), "the supervisor has not restarted yet");
+    connect(&node, uid, &host.read(SECRET));
+    assert!(!is_served(&node, uid, &secret));
+}
+
+#[test]
+fn an_interrupted_run_is_completed_by_the_next() {
+    let (node, token, url) = start();
+    let host = new_host(&node, "host");
+    let unreachable = host.try_enroll(&format!("--url=ws://127.0.0.1:{}", free_port()), &token).failed(1);
+    assert_contains(&unreachable, &["cannot reach the cluster"]);
+    let pending = host.read(PENDING);
+    assert!(!pending.is_empty() && host.read("supervisor.yaml").is_empty());
+    let uid = host.enroll(&url, &token);
+
+    // The cluster has stored the secret, but its answer was lost. The second time, the token has been revoked since.
+    let interrupted = new_host(&node, "interrupted");
+    interrupted.write(PENDING, &pending);
+    assert_eq!((interrupted.enroll(&url, &token), uses(&node)), (uid, json!(1)));
+    let id = node.get("/enrollment-tokens")["items"][0]["id"].clone();
+    node.delete(&format!("/enrollment-tokens/{}", id.as_str().unwrap())).expect_status(204);
+    interrupted.write(PENDING, &pending);
+    assert_eq!(interrupted.enroll(&url, &token), uid);
+    assert_eq!((interrupted.read(SECRET), interrupted.read(PENDING)), (pending, String::new()));
+}
+
+#[test]
+fn a_supervisor_with_a_shared_token_keeps_its_uid_and_its_settings() {
+    let (node, _, _) = start();
+    let token = node.post("/enrollment-tokens", &json!({"name": "shared"})).expect_success()["token"].clone();
+    let (host, uid, token) = (new_host(&node, "host"), Uuid::from_u128(7), token.as_str().unwrap());
+    connect(&node, uid, token);
+    let original = format!(
+        "# ours\nserver:\n  endpoint: http://{}/v1/opamp\n  headers: {{authorization: [Bearer {token}], X-Own: [a]}}\n\
+         agent: {{args: [--own]}}\n",
+        node.opamp_addr
+    );
+    host.write("supervisor.yaml", &original);
+    host.write("supervisor-store/persistent_state.yaml", &format!("instance_id: {uid}\n"));
+
+    assert_eq!(host.enroll("", ""), uid);
+    let settings = host.settings();
+    assert_eq!(
+        [&settings["server"]["headers"]["X-Own"], &settings["agent"]["args"]],
+        [&json!(["a"]), &json!(["--own"])]
+    );
+    assert!(!host.read("supervisor.yaml").contains(token));
+    assert_eq!(host.read("supervisor.yaml.original"), original);
+    connect(&node, uid, &host.read(SECRET));
+    assert!(!is_served(&node, uid, token));
+}
+
+#[test]
+fn a_refusal_says_why_and_leaves_no_files() {
+    let (node, token, url) = start();
+    let host = new_host(&node, "host");
+    for (options, token, reason) in [
+        (url.clone(), "amp_unknown", "the enrollment token is unknown"),
+        (url.clone(), "", "needs an enrollment token"),
+        (format!("{url} --certificate"), token.as_str(), "needs TLS up to the node"),
+        (format!("--url={}", node.admin_url()), &token, "not that of the API"),
+    ] {
+        assert_contains(&host.try_enroll(&options, token).failed(1), &[reason]);
+        assert!(host.read("supervisor.yaml").is_empty() && !host.dir.join("supervisor.ampora").is_dir());
+    }
+    node.wait_for_log("the enrollment token is unknown");
+    assert_eq!(uses(&node), 0);
+
+    let uid = host.enroll(&url, &token);
+    connect(&node, uid, &host.read(SECRET));
+    node.run(&["agents", "revoke", &uid.to_string()]);
+    assert_contains(&host.try_enroll("", &token).failed(1), &["--new-identity"]);
+    host.write("supervisor-store/persistent_state.yaml", &format!("instance_id: {uid}\n"));
+    let new = host.enroll("--new-identity", &token);
+    assert!(new != uid && is_served(&node, new, &host.read(SECRET)));
+    assert_eq!(host.read("supervisor-store/persistent_state.yaml"), "", "the supervisor would prefer that uid");
+}
+
+#[test]
+fn units_are_installed_once_and_a_renewal_restarts_nothing() {
+    let files = Home::new();
+    let node = files.start(&["opamp"], &["opamp.auth=token"]);
+    let (host, token) = (new_host(&node, "host"), exchange_token(&node));
+    let options = format!("--url=wss://{} --ca-file=../ca.pem --certificate --install", node.opamp_addr);
+    let uid = host.enroll(&options, &token);
+    let calls = |verb: &str| {
+        let start = format!("{verb} opampsupervisor.service");
+        ["daemon-reload", "enable --now ampora-renew.timer", "enable opampsupervisor.service", &start]
+            .map(str::to_owned)
+    };
+    assert_eq!(host.take_systemctl_calls(), calls("restart"));
+    assert_eq!(host.enroll(&options, &token), uid);
+    assert_eq!(host.take_systemctl_calls(), calls("start"));
+
+    let (settings, certificate) = (host.read("supervisor.yaml"), host.read("supervisor.ampora/certificate.pem"));
+    let unit = host.read("units/ampora-renew.service");
+    let line = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap().replace('"', "");
+    let renewed = AMPORA.run(files.dir(), &Vec::from_iter(line.split(' ').skip(1))).ok();
+    assert_contains(&renewed, &["has a certificate until"]);
+    assert_ne!(host.read("supervisor.ampora/certificate.pem"), certificate);
+    assert_eq!(host.read("supervisor.yaml"), settings);
+}
+
+#[test]
+fn a_running_collector_is_taken_over_only_if_asked() {
+    let (node, token, url) = start();
+    let host = new_host(&node, "host");
+    host.write("collector-runs", "");
+    host.write("collector.yaml", "receivers: {}");
+    assert_contains(&host.try_enroll(&format!("{url} --install"), &token).printed(), &["is left as it is"]);
+    assert!(host.settings()["agent"]["config_files"].is_null());
+    assert!(!host.take_systemctl_calls().concat().contains("otelcol"));
+
+    host.write("supervisor-fails", "");
+    host.try_enroll("--install --take-over=collector.yaml", "").failed(1);
+    assert_eq!(host.take_systemctl_calls().last().unwrap(), "enable --now otelcol-contrib.service");
+    fs::remove_file(host.dir.join("supervisor-fails")).unwrap();
+    host.enroll("--install --take-over=collector.yaml", "");
+    assert_eq!(
+        host.take_systemctl_calls()[2..],
+        ["disable --now otelcol-contrib.service", "restart opampsupervisor.service"]
+    );
+    assert_eq!(host.settings()["agent"]["config_files"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_jwt_gives_each_identity_one_uid_and_the_labels_of_its_rule() {
+    let (provider, (node, _, url)) = (TestProvider::start(), start());
+    let rule = format!(
+        "enrollment rules put pods --issuer {} --audience ampora --claim sub=1 --identity k8s.node \
+         --label at={{k8s.node}}",
+        provider.url
+    );
+    node.run(&Vec::from_iter(rule.split(' ')));
+    let jwt = |name: &str| provider.jwt(&json!({"k8s": {"node": name}}));
+    let [old, new, other] = ["old", "new", "other"].map(|name| new_host(&node, name));
+    let uid = old.enroll(&url, &jwt("a"));
+    assert_eq!(new.enroll(&url, &jwt("a")), uid);
+    connect(&node, uid, &new.read(SECRET));
+    assert!(!is_served(&node, uid, &old.read(SECRET)));
+    assert_eq!(node.get(&format!("/agents/{uid}"))["server_labels"], json!({"at": "a"}));
+
+    for wrong in [json!({"sub": "2"}), json!({"aud": "other"}), json!({"exp": 1}), json!({"iss": "https://other"})] {
+        let mut claims = wrong;
+        claims["k8s"] = json!({"node": "b"});
+        assert_contains(&other.try_enroll(&url, &provider.jwt(&claims)).failed(1), &["no enrollment rule accepts"]);
+    }
+    assert_ne!(other.enroll(&url, &jwt("b")), uid);
+    node.run(&["enrollment", "rules", "delete", "pods"]);
+    assert!(!is_served(&node, uid, &new.read(SECRET)));
+}

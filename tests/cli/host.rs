@@ -1,0 +1,74 @@
+//! A host on which `ampora enroll` runs: a directory for its files, and a stand-in for systemd.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_test_kit::{Node, Output, source};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::AMPORA;
+
+/// Creates a token that only `ampora enroll` can use, and returns its secret.
+pub(crate) fn exchange_token(node: &Node) -> String {
+    let token = NewEnrollmentToken { name: "hosts".into(), exchange_only: true, ..NewEnrollmentToken::default() };
+    node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&token)).token.unwrap()
+}
+
+/// A host whose supervisor has the file `supervisor.yaml` and the storage `supervisor-store`.
+pub(crate) struct Host {
+    pub(crate) dir: PathBuf,
+    /// The programs of the supervisor and of the collector.
+    programs: [PathBuf; 2],
+}
+
+impl Host {
+    pub(crate) fn new(dir: &Path, programs: [PathBuf; 2]) -> Self {
+        fs::create_dir_all(dir.join("units")).unwrap();
+        Self { dir: dir.to_owned(), programs }
+    }
+
+    /// Runs `ampora enroll` with options that are separated by spaces, and with a token unless that is empty.
+    pub(crate) fn try_enroll(&self, options: &str, token: &str) -> Output {
+        let mut command = AMPORA.command(&self.dir);
+        command.env("PATH", format!("{}:/usr/bin:/bin", source("tests/cli/bin").display()));
+        command.arg("enroll").args(options.split_whitespace());
+        command.args(["--supervisor-config=supervisor.yaml", "--storage-dir=supervisor-store", "--unit-dir=units"]);
+        command.arg("--supervisor").arg(&self.programs[0]).arg("--collector").arg(&self.programs[1]);
+        if !token.is_empty() {
+            self.write("token", token);
+            command.arg("--token-file=token");
+        }
+        Output::of(&mut command)
+    }
+
+    /// Like [`Self::try_enroll`], for a run that must succeed. Returns the agent's uid.
+    #[track_caller]
+    pub(crate) fn enroll(&self, options: &str, token: &str) -> Uuid {
+        self.try_enroll(options, token).succeeded().split(' ').nth(1).unwrap().parse().unwrap()
+    }
+
+    /// Returns the text of a file; empty if it does not exist.
+    pub(crate) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.dir.join(name)).unwrap_or_default()
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        let path = self.dir.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    /// Returns the supervisor's settings.
+    pub(crate) fn settings(&self) -> Value {
+        yaml_serde::from_str(&self.read("supervisor.yaml")).unwrap()
+    }
+
+    /// Returns the calls of `systemctl` that have changed something since the last call of this function.
+    pub(crate) fn take_systemctl_calls(&self) -> Vec<String> {
+        let calls = self.read("systemctl.log").lines().map(str::to_owned).collect();
+        self.write("systemctl.log", "");
+        calls
+    }
+}
