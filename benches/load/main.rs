@@ -4,6 +4,7 @@
 
 mod assign;
 mod cluster;
+mod credentials;
 mod events;
 mod fleet;
 mod flood;
@@ -53,6 +54,8 @@ enum Benchmark {
     Events(events::EventLoad),
     /// Compares the cost of a team's list, summary and event stream with that of an administrator's without teams.
     Teams(teams::Teams),
+    /// Compares the cost of agents with a secret or certificate of their own with that of agents that share a token.
+    Credentials(credentials::Credentials),
     /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
     Flow(flow::Flow),
     /// Measures clusters of different sizes under the same load.
@@ -78,6 +81,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Fleet(fleet) => fleet.run().await?,
         Benchmark::Events(events) => events.run().await?,
         Benchmark::Teams(teams) => teams.run().await?,
+        Benchmark::Credentials(credentials) => credentials.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
         Benchmark::Upgrade(upgrade) => upgrade.run().await?,
