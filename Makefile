@@ -1,4 +1,5 @@
-# `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them. See docs/testing.md.
+# `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them.
+# See docs/internals/testing.md.
 .DEFAULT_GOAL := verify
 .PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
@@ -13,7 +14,8 @@ FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. Other tests keep a core busy.
 INTEROP := interop:: --test-threads 6
-# System tests that `nightly` runs and `test` leaves out. docs/testing.md lists the bugs that only these tests catch.
+# System tests that `nightly` runs and `test` leaves out.
+# docs/internals/testing.md lists the bugs that only these tests catch.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
 	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
 	a_supervisor_connects_by_https history::outages::frozen history::outages::locked
@@ -154,8 +156,8 @@ collector-settings:
 	cd src/collector/settings/derive && GOWORK=off go run . $(CORE_VERSION) $(CONTRIB_VERSION) $(CONTRIB_STABLE_VERSION) ../table.json
 
 # Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
-# needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/capacity.md.
-# FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/regions.md keeps their results.
+# needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/internals/capacity.md.
+# FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/guides/regions.md keeps their results.
 field:
 	cargo build --locked --release -p ampora -p ampora-field --bin ampora --bin field
 	$(TARGET)/release/field $(FIELD)

@@ -1,3 +1,3 @@
 //! Benchmarks and load programs.
 //!
-//! Each one answers a single question, stated in its documentation. The results are in `docs/capacity.md`.
+//! Each one answers a single question, stated in its documentation. The results are in `docs/internals/capacity.md`.

@@ -91,7 +91,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: 2 connected agents have not renewed their certificates.
-              action: docs/identity.md explains how to find them; run ampora enroll on their hosts
+              action: docs/guides/identity.md explains how to find them; run ampora enroll on their hosts
 
   - name: AmporaNotScraped
     interval: 1m
@@ -364,7 +364,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: No scheduled backup has succeeded for two intervals.
-              action: follow docs/operations/backup-overdue.md
+              action: follow docs/runbooks/backup-overdue.md
 
   - name: AmporaHistoryLost
     interval: 1m
@@ -379,7 +379,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning, instance: a, reason: spool_full}
             exp_annotations:
               summary: "a drops history: spool_full."
-              action: docs/operations.md explains each reason
+              action: docs/guides/operations.md explains each reason
 
   - name: a region is away, and is then removed
     interval: 1m

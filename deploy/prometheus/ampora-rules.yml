@@ -3,7 +3,7 @@
 # Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_unhealthy and
 # ampora_config_quarantined: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
-# the Helm chart makes such a copy. docs/monitoring.md has a runbook line for each alert.
+# the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.
 groups:
   - name: ampora-fleet
     rules:
@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops history: {{ $labels.reason }}."
-          action: docs/operations.md explains each reason
+          action: docs/guides/operations.md explains each reason
 
       - alert: AmporaCertificateExpires
         expr: ampora_tls_certificate_expiry_seconds{job="ampora"} - time() < 14 * 86400
@@ -118,7 +118,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} connected agents have not renewed their certificates."
-          action: docs/identity.md explains how to find them; run ampora enroll on their hosts
+          action: docs/guides/identity.md explains how to find them; run ampora enroll on their hosts
 
       - alert: AmporaNotScraped
         expr: absent(up{job="ampora"})
@@ -225,7 +225,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No scheduled backup has succeeded for two intervals.
-          action: follow docs/operations/backup-overdue.md
+          action: follow docs/runbooks/backup-overdue.md
 
       - alert: AmporaHistoryDelayed
         expr: ampora_history_lag_seconds{job="ampora"} > 300

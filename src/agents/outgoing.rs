@@ -21,7 +21,7 @@ use super::telemetry::note_offer;
 use super::telemetry::offer::Destination;
 
 /// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
-/// (C-304 in `docs/conformance.md`).
+/// (C-304 in `docs/internals/conformance.md`).
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
 
 /// An encoded message to an agent: a reply, or a message that the server sends on its own initiative.

@@ -4,7 +4,7 @@
 //! [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations, and [`Evidence`] for the
 //! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week.
 //!
-//! `docs/data-gate.md` explains the gate.
+//! `docs/reference/data-gate.md` explains the gate.
 
 mod decode;
 mod gate;

@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_every_kind() {
-        let page = include_str!("../../docs/notifications.md");
+        let page = include_str!("../../docs/guides/notifications.md");
         for kind in NoticeKind::ALL {
             assert!(page.contains(&format!("| `{}` |", kind.as_str())), "{kind:?}");
         }

@@ -9,7 +9,7 @@ pub const MEDIA_TYPE: &str = "application/problem+json";
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])* $name:ident = $text:literal, $status:ident, $retry:literal, $title:literal;)*) => {
-        /// Stable codes of REST errors, in alphabetical order. `docs/errors.md` lists them.
+        /// Stable codes of REST errors, in alphabetical order. `docs/reference/errors.md` lists them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Code {
             $($(#[doc = $doc])* $name,)*
@@ -51,7 +51,7 @@ macro_rules! codes {
     };
 }
 
-/// Renders the table of error codes for `docs/errors.md`.
+/// Renders the table of error codes for `docs/reference/errors.md`.
 #[must_use]
 pub fn reference() -> String {
     let mut table = "\n| code | status | retryable | meaning |\n|---|---|---|---|\n".to_owned();

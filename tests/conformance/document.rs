@@ -1,5 +1,5 @@
 //! Prints the result of each row (requirement) of the conformance checklist, and checks that the generated part of
-//! `docs/conformance.md` is up to date.
+//! `docs/internals/conformance.md` is up to date.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -77,16 +77,16 @@ fn generate_part(rows: &[Row], results: &Results) -> String {
 
 /// Checks that the document is current, or updates it if `AMPORA_REWRITE` is set.
 pub(crate) fn check_or_update(rows: &[Row], results: &Results) -> Result<(), String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/conformance.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/internals/conformance.md");
     let document = fs::read_to_string(&path).map_err(|error| error.to_string())?;
     let current = replace_generated_part(&document, &generate_part(rows, results))
-        .ok_or("docs/conformance.md has lost its marks")?;
+        .ok_or("docs/internals/conformance.md has lost its marks")?;
     if document == current {
         Ok(())
     } else if std::env::var_os("AMPORA_REWRITE").is_some() {
         fs::write(&path, current).map_err(|error| error.to_string())
     } else {
-        Err("docs/conformance.md is not what the rows say; run `make fix`".to_owned())
+        Err("docs/internals/conformance.md is not what the rows say; run `make fix`".to_owned())
     }
 }
 

@@ -1,7 +1,7 @@
 //! OpAMP conformance tests, which send raw bytes to a running server. Each requirement is a row of a checklist, and
 //! each test proves one row.
 //!
-//! `docs/conformance.md` lists for every row the test that proves it, or the reason why it is open. If
+//! `docs/internals/conformance.md` lists for every row the test that proves it, or the reason why it is open. If
 //! `AMPORA_REWRITE` is set, the document is updated with the results.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 

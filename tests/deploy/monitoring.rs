@@ -119,7 +119,7 @@ fn every_alert_has_a_unit_test_and_a_runbook_line() {
     output(Command::new("promtool").args(["test", "rules"]).arg(&tests)).unwrap();
     let alerts = alert_names(RULES, "alert: Ampora");
     assert_eq!(alert_names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"), alerts);
-    let runbook = fs::read_to_string(source("docs/monitoring.md")).unwrap();
+    let runbook = fs::read_to_string(source("docs/guides/monitoring.md")).unwrap();
     assert_eq!(alert_names(&runbook, "\n| `Ampora"), alerts);
 }
 

@@ -1,5 +1,5 @@
 //! Runs stock supervisors with the credentials that `ampora enroll` writes, directly and behind the shipped proxies,
-//! and takes each way back that `docs/identity.md` describes. Also lets opamp-go request a certificate.
+//! and takes each way back that `docs/guides/identity.md` describes. Also lets opamp-go request a certificate.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Runs the official programs with the example files in `docs/clients.md`.
+//! Runs the official programs with the example files in `docs/guides/clients.md`.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use ampora_test_kit::TIMEOUT;
 use super::clients::{Collector, CollectorVersion, Supervisor, Transport, build};
 use super::testbed::{Testbed, pipeline};
 
-const PAGE: &str = include_str!("../../docs/clients.md");
+const PAGE: &str = include_str!("../../docs/guides/clients.md");
 
 /// Pipelines to add to examples that define none.
 pub(super) const PIPELINES: &str = "receivers: {nop: }

@@ -1,7 +1,8 @@
 //! The test kit: starts real nodes and the servers around them, calls them, plays an agent, and waits for conditions.
 //!
 //! Calls block, so that a test reads from top to bottom. They also work inside an async runtime. A function panics if
-//! it cannot do its job, and a process is killed when its handle is dropped. `docs/testing.md` shows a complete test.
+//! it cannot do its job, and a process is killed when its handle is dropped.
+//! `docs/internals/testing.md` shows a complete test.
 //!
 //! The kit depends on no crate of the server. It takes the program under test as an argument.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]

@@ -1,4 +1,4 @@
-//! Runs the commands of a page in `docs/operations`, exactly as they are written.
+//! Runs the commands of a page in `docs/runbooks`, exactly as they are written.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use crate::AMPORA;
 
-const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations");
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/runbooks");
 
 /// The code blocks of a page that have not run yet. Dropping a runbook with blocks left fails the test.
 pub(super) struct Runbook {
@@ -67,7 +67,7 @@ fn opens(source: &str, name: &str) -> bool {
 
 #[test]
 fn every_page_is_listed_and_has_a_test() {
-    let index = include_str!("../../docs/operations/README.md");
+    let index = include_str!("../../docs/runbooks/README.md");
     let tests = [include_str!("backups.rs"), include_str!("recovery.rs"), include_str!("situations.rs")];
     let names = fs::read_dir(PAGES).unwrap().map(|page| page.unwrap().file_name().into_string().unwrap());
     for name in names.filter(|name| name != "README.md") {

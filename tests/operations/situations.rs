@@ -1,4 +1,4 @@
-//! Tests the runbooks in `docs/operations`. Each test causes a problem, runs the commands of its runbook, and checks
+//! Tests the runbooks in `docs/runbooks`. Each test causes a problem, runs the commands of its runbook, and checks
 //! that the problem is solved.
 
 mod nightly {

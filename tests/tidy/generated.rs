@@ -39,17 +39,17 @@ fn rewrite_or_fail(path: &Path, current: &[u8]) {
 
 #[test]
 fn configuration_reference_is_current() {
-    check("docs/configuration.md", &ampora_base::config::format_key_reference());
+    check("docs/reference/settings.md", &ampora_base::config::format_key_reference());
 }
 
 #[test]
 fn rest_reference_is_current() {
-    check("docs/rest.md", &ampora_api::reference());
+    check("docs/reference/rest.md", &ampora_api::reference());
 }
 
 #[test]
 fn error_codes_are_current() {
-    check("docs/errors.md", &ampora_rest::problem::reference());
+    check("docs/reference/errors.md", &ampora_rest::problem::reference());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains installation, lost disks and scaling.
+# docs/guides/kubernetes.md explains installation, lost disks and scaling.
 
 # 1, 3 or 5 nodes. Three survive the loss of one, five of two.
 replicas: 3
@@ -30,7 +30,7 @@ agents:
     annotations: {}
     # With the type LoadBalancer: the networks that may connect. An empty list allows all.
     loadBalancerSourceRanges: []
-  # Routes OpAMP and collectors' own telemetry. docs/flow.md says which answers the controller must not give.
+  # Routes OpAMP and collectors' own telemetry. docs/guides/flow.md says which answers the controller must not give.
   ingress:
     enabled: false
     className: ""
@@ -59,7 +59,7 @@ admin:
 postgres:
   existingSecret: ""
 
-# Further keys of docs/configuration.md by section, such as `log: {level: debug}`.
+# Further keys of docs/reference/settings.md by section, such as `log: {level: debug}`.
 config: {}
 
 # Use block storage with ext4 or xfs. Kubernetes does not allow changing these values later.

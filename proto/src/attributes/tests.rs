@@ -1,6 +1,6 @@
 //! Conversion of attributes, health and components of all kinds and depths.
 //!
-//! Numbers such as C-107 refer to the checklist in `docs/conformance.md`.
+//! Numbers such as C-107 refer to the checklist in `docs/internals/conformance.md`.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,6 +1,6 @@
 //! Limits, canonical encoding and hash of configuration files.
 //!
-//! Numbers such as C-120 refer to the checklist in `docs/conformance.md`.
+//! Numbers such as C-120 refer to the checklist in `docs/internals/conformance.md`.
 
 use proptest::prelude::*;
 

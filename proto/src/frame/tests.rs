@@ -1,6 +1,6 @@
 //! Headers, bodies and error replies, byte by byte.
 //!
-//! Numbers such as C-010 refer to the checklist in `docs/conformance.md`.
+//! Numbers such as C-010 refer to the checklist in `docs/internals/conformance.md`.
 
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
 //! Tests of uid aliases, and of the rules in the documentation of the `identity` module.
 //!
-//! Numbers such as C-065 refer to the checklist in `docs/conformance.md`.
+//! Numbers such as C-065 refer to the checklist in `docs/internals/conformance.md`.
 
 use ampora_time::{BootTime, WallTime};
 use proptest::prelude::*;

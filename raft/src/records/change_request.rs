@@ -1,4 +1,4 @@
-//! Change requests: stored changes that wait for a second person. See `docs/approval.md`.
+//! Change requests: stored changes that wait for a second person. See `docs/guides/approval.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Credentials that belong to one agent, and the parties as which connections authenticate. See `docs/identity.md`.
+//! Credentials that belong to one agent, and the parties as which connections authenticate.
+//! See `docs/guides/identity.md`.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::{Expr, Key, Selector, Term};
 
-/// A key that a filter does not read as the name of a label. See `docs/selectors.md`.
+/// A key that a filter does not read as the name of a label. See `docs/reference/selectors.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
 #[strum(serialize_all = "snake_case")]
 pub enum ReservedKey {

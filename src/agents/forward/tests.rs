@@ -77,7 +77,7 @@ fn new_poller() -> Poller {
 }
 
 /// The session stays with its first owner while polls alternate between two nodes. See C-051 and C-101 in
-/// `docs/conformance.md`.
+/// `docs/internals/conformance.md`.
 #[test]
 fn polls_to_different_nodes_share_one_session() {
     run(async {

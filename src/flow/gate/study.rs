@@ -113,8 +113,8 @@ mod nightly {
     use super::*;
 
     fn assert_published(table: &str) {
-        let document = include_str!("../../../docs/data-gate.md");
-        assert!(document.contains(table), "docs/data-gate.md lacks these rows:\n{table}");
+        let document = include_str!("../../../docs/reference/data-gate.md");
+        assert!(document.contains(table), "docs/reference/data-gate.md lacks these rows:\n{table}");
     }
 
     #[test]

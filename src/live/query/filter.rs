@@ -1,4 +1,5 @@
-//! Evaluates filters: label selectors with additional keys that test the state of an agent. See `docs/selectors.md`.
+//! Evaluates filters: label selectors with additional keys that test the state of an agent.
+//! See `docs/reference/selectors.md`.
 
 use std::slice;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Tests of the session. They send messages to a session and compare complete replies.
 //!
-//! Numbers such as C-064 refer to the checklist in `docs/conformance.md`.
+//! Numbers such as C-064 refer to the checklist in `docs/internals/conformance.md`.
 
 mod any_order;
 mod failures;

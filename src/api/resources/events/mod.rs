@@ -1,4 +1,4 @@
-//! `GET /events`: streams the changes of the whole cluster as server-sent events. See `docs/events.md`.
+//! `GET /events`: streams the changes of the whole cluster as server-sent events. See `docs/reference/events.md`.
 
 mod batch;
 mod publish;

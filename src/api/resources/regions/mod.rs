@@ -1,7 +1,7 @@
 //! Connects this cluster to other Ampora clusters, called *regions*.
 //!
 //! This module implements `/regions`, the query parameter `region`, and the API that other clusters call. See
-//! `docs/regions.md`.
+//! `docs/guides/regions.md`.
 
 mod contact;
 mod events;

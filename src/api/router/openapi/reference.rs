@@ -1,4 +1,4 @@
-//! Summarizes the OpenAPI document for `docs/rest.md`, where API changes become visible in review.
+//! Summarizes the OpenAPI document for `docs/reference/rest.md`, where API changes become visible in review.
 
 use std::fmt::Write;
 

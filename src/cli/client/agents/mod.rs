@@ -316,7 +316,7 @@ async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_fi
     let nodes = cluster.map(|cluster| cluster.body.nodes).unwrap_or_default();
     let address = nodes.iter().find_map(|node| unless_empty(&node.opamp_address));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
-    format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
+    format!("agents connect to {address}; see docs/guides/clients.md, or try `ampora simulate agents`")
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {

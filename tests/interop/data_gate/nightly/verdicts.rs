@@ -1,7 +1,7 @@
 //! Rolls versions out to two canaries beside two other collectors. The gate must stop each one that loses data, and must
 //! blame none for a loss that is not its fault.
 //!
-//! With `--nocapture`, the tests print the times and the texts for `docs/data-gate.md`.
+//! With `--nocapture`, the tests print the times and the texts for `docs/reference/data-gate.md`.
 
 use std::thread;
 use std::time::Duration;

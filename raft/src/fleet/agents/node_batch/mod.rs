@@ -71,7 +71,7 @@ pub enum SessionOp {
         /// The changes.
         update: Box<AgentUpdate>,
     },
-    /// Changes the uid of an agent (C-068 in `docs/conformance.md`).
+    /// Changes the uid of an agent (C-068 in `docs/internals/conformance.md`).
     ///
     /// The record, its labels and its queued deliveries move. Deliveries that were already sent keep the old uid. The
     /// result is `Done`, `NotOwner` or `TooLarge`.
