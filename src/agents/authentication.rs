@@ -21,7 +21,7 @@ const TOKEN_BYTES_MAX: usize = 256;
 ///
 /// # Errors
 /// Fails if tokens are required and the request has no valid token or credential. The failure is counted.
-pub fn authenticate(
+pub(super) fn authenticate(
     server: &AgentServer,
     client: IpAddr,
     headers: &HeaderMap,

@@ -37,7 +37,7 @@ pub(super) struct Arrival {
     /// The uid that replaces the one in the message. It is sent to the agent in the reply.
     pub(super) new_uid: Option<InstanceUid>,
     /// The fingerprint of the description in the message.
-    fingerprint: Option<u64>,
+    pub(super) fingerprint: Option<u64>,
     /// The converted parts of the message, if they were needed before the message reached the session.
     pub(super) parts: Option<Box<LargeParts>>,
     /// The answer to the certificate request in the message.

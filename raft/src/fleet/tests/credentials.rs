@@ -55,7 +55,7 @@ fn certified(fleet: &Fleet, agent: u64) -> Principal {
 }
 
 impl Log {
-    fn with_token(token: EnrollmentToken) -> Self {
+    fn with_enrollment_token(token: EnrollmentToken) -> Self {
         let mut log = Self::with_node();
         log.add_enrollment_token(token);
         log
@@ -82,7 +82,8 @@ impl Log {
 
 #[test]
 fn each_exchange_takes_one_use_and_a_repetition_none() {
-    let mut log = Log::with_token(EnrollmentToken { exchange_only: true, ..token("a", Some(2), Some(1_000)) });
+    let mut log =
+        Log::with_enrollment_token(EnrollmentToken { exchange_only: true, ..token("a", Some(2), Some(1_000)) });
     assert_eq!(log.try_enroll(1, "a"), refused(ExchangeOnly));
     for agent in [1, 1, 2] {
         log.accept(exchange(agent, 7, "a"));
@@ -98,7 +99,7 @@ fn each_exchange_takes_one_use_and_a_repetition_none() {
 
 #[test]
 fn a_credential_opens_only_its_uid_and_nothing_else_does() {
-    let mut log = Log::with_token(token("a", None, None));
+    let mut log = Log::with_enrollment_token(token("a", None, None));
     log.accept(exchange(1, 7, "a"));
     assert_eq!(log.connect_as(2, holder(1, 7)), refused(OtherAgent));
     assert_eq!(log.connect_as(1, holder(1, 8)), refused(Ended));
@@ -111,7 +112,7 @@ fn a_credential_opens_only_its_uid_and_nothing_else_does() {
 
 #[test]
 fn a_credential_outlives_its_token_and_its_record() {
-    let mut log = Log::with_token(token("a", None, None));
+    let mut log = Log::with_enrollment_token(token("a", None, None));
     log.accept(exchange(1, 7, "a"));
     log.connect_as(1, holder(1, 7));
     log.revoke("a");
@@ -123,7 +124,7 @@ fn a_credential_outlives_its_token_and_its_record() {
 
 #[test]
 fn the_previous_proof_works_until_the_new_one_is_used() {
-    let mut log = Log::with_token(token("a", Some(1), None));
+    let mut log = Log::with_enrollment_token(token("a", Some(1), None));
     log.try_enroll(1, "a");
     log.accept(exchange(1, 7, "a"));
     assert_eq!((log.try_enroll(1, "a"), log.uses_of("a")), (OpOutcome::Done, 1));
@@ -141,7 +142,7 @@ fn the_previous_proof_works_until_the_new_one_is_used() {
 
 #[test]
 fn another_token_takes_over_an_agent_only_with_its_present_proof() {
-    let mut log = Log::with_token(token("a", None, None));
+    let mut log = Log::with_enrollment_token(token("a", None, None));
     log.add_enrollment_token(token("b", None, None));
     log.try_enroll(1, "a");
     assert_eq!(log.refusal(exchange(1, 7, "b")), Foreign);
@@ -152,7 +153,7 @@ fn another_token_takes_over_an_agent_only_with_its_present_proof() {
 
 #[test]
 fn a_revoked_uid_stays_closed_until_its_credential_is_reset() {
-    let mut log = Log::with_token(token("a", None, None));
+    let mut log = Log::with_enrollment_token(token("a", None, None));
     log.accept(exchange(1, 7, "a"));
     log.try_enroll(2, "a");
     log.accept(RevokeAgents { agents: vec![uid(1), uid(2)] });
@@ -205,7 +206,7 @@ fn a_later_rule_or_team_of_the_same_name_revives_no_credential() {
 
 #[test]
 fn a_replaced_authority_loses_its_key_and_stays_while_a_certificate_needs_it() {
-    let mut log = Log::with_token(token("a", None, None));
+    let mut log = Log::with_enrollment_token(token("a", None, None));
     log.accept(first_keyring());
     let (data_key, wrapped) = log.fleet.keyring().data_keys[0].clone();
     let (key, expires_at) = (Sealed { key: data_key, ..wrapped.clone() }, WallTime::from_ms(1 << 50));
