@@ -88,7 +88,7 @@ test-dashboard: web-tools
 	$(NPM) run check
 	$(NPM) test
 
-# Takes the screenshots for README.md from `ampora demo`.
+# Takes the screenshots for the documentation from `ampora demo`.
 screenshots: web-tools
 	cargo build --locked
 	$(NPM) run screenshots -- $(CURDIR)/docs/images rollout-data flow-dark
@@ -157,7 +157,7 @@ collector-settings:
 
 # Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
 # needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/internals/capacity.md.
-# FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/guides/regions.md keeps their results.
+# FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/internals/measurements.md keeps their results.
 field:
 	cargo build --locked --release -p ampora -p ampora-field --bin ampora --bin field
 	$(TARGET)/release/field $(FIELD)

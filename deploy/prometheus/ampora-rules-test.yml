@@ -379,7 +379,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning, instance: a, reason: spool_full}
             exp_annotations:
               summary: "a drops history: spool_full."
-              action: docs/guides/operations.md explains each reason
+              action: docs/guides/monitoring.md explains each reason
 
   - name: a region is away, and is then removed
     interval: 1m

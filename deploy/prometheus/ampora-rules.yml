@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops history: {{ $labels.reason }}."
-          action: docs/guides/operations.md explains each reason
+          action: docs/guides/monitoring.md explains each reason
 
       - alert: AmporaCertificateExpires
         expr: ampora_tls_certificate_expiry_seconds{job="ampora"} - time() < 14 * 86400

@@ -30,7 +30,7 @@ agents:
     annotations: {}
     # With the type LoadBalancer: the networks that may connect. An empty list allows all.
     loadBalancerSourceRanges: []
-  # Routes OpAMP and collectors' own telemetry. docs/guides/flow.md says which answers the controller must not give.
+  # Routes OpAMP and collectors' own telemetry. docs/guides/listeners.md says which answers the controller must not give.
   ingress:
     enabled: false
     className: ""
