@@ -38,5 +38,6 @@ mod secrets;
 mod secure;
 mod settings;
 mod testbed;
+mod tutorial;
 mod upgrades;
 mod yaml;
