@@ -96,16 +96,18 @@ pub(crate) fn dead_links(tree: &Tree) -> Vec<String> {
 }
 
 fn links(line: &str) -> impl Iterator<Item = &str> {
-    let targets = line.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
-    targets.map(|(target, _)| target.split('#').next().unwrap_or(target))
+    line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0))
 }
 
 fn target_exists(tree: &Tree, from: &str, target: &str) -> bool {
-    if target.is_empty() || target.contains("://") {
+    if target.contains("://") {
         return true;
     }
+    let (target, anchor) = target.split_once('#').unwrap_or((target, ""));
     let mut at: Vec<&str> = from.split('/').collect();
-    at.pop();
+    if !target.is_empty() {
+        at.pop();
+    }
     for part in target.split('/').filter(|part| !part.is_empty() && *part != ".") {
         if part != ".." {
             at.push(part);
@@ -113,7 +115,20 @@ fn target_exists(tree: &Tree, from: &str, target: &str) -> bool {
             return false;
         }
     }
-    tree.has(&at.join("/"))
+    let path = at.join("/");
+    if anchor.is_empty() {
+        return tree.has(&path);
+    }
+    tree.texts(|other| other == path).any(|(_, text)| anchors(text).any(|other| other == anchor))
+}
+
+/// Returns the names by which links refer to the headings of a document.
+fn anchors(text: &str) -> impl Iterator<Item = String> {
+    let prose = text.split("```").step_by(2).flat_map(str::lines);
+    prose.filter(|line| line.starts_with('#')).map(|line| {
+        let heading = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
+    })
 }
 
 #[test]
@@ -151,6 +166,12 @@ fn a_malformed_changelog_is_found() {
 #[test]
 fn dead_links_are_found() {
     let text = "[a](b.md) [c](../README.md#part) [d](https://x.example/y) [e](gone.md) [f](adr/)\n";
-    let tree = Tree::of(&[("docs/a.md", text), ("docs/b.md", ""), ("README.md", ""), ("docs/adr/x", "")]);
+    let tree = Tree::of(&[("docs/a.md", text), ("docs/b.md", ""), ("README.md", "# Part"), ("docs/adr/x", "")]);
     assert_eq!(dead_links(&tree), ["docs/a.md:1: gone.md does not exist"]);
+}
+
+#[test]
+fn links_to_missing_headings_are_found() {
+    let text = "## 2. A node's `key`\n[a](#2-a-nodes-key) [b](a.md#comment)\n```\n# comment\n```\n";
+    assert_eq!(dead_links(&Tree::of(&[("a.md", text)])), ["a.md:2: a.md#comment does not exist"]);
 }

@@ -13,6 +13,7 @@ mod generated;
 mod imports;
 mod layers;
 mod manifests;
+mod pages;
 mod tree;
 mod words;
 
@@ -38,6 +39,9 @@ const CHECKS: &[(&str, Check)] = &[
     ("the index lists every decision", documents::unlisted_decisions),
     ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
+    ("the index lists every page", pages::unlisted),
+    ("the names of pages are easy to tell apart", pages::with_similar_names),
+    ("the pages for users stay short", pages::over_budget),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];
 
