@@ -2,7 +2,7 @@
 
 use crate::row::{Row, open};
 
-const PACKAGES: &str = "packages are not offered, and 0x8 is not announced (a later step)";
+const PACKAGES: &str = "packages are not offered, and 0x8 is not announced";
 
 pub(crate) const ROWS: &[Row] = &[
     open!(216, "MUST", "Packages are offered only to agents that accept them.", PACKAGES),

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::agent::{Agent, BOTH};
 use crate::http;
 use crate::messages;
-use crate::row::{Row, open, row};
+use crate::row::{Row, elsewhere, open, row};
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -17,7 +17,7 @@ pub(crate) const ROWS: &[Row] = &[
         322,
         "recommended",
         "Keys for code signing are not on the server.",
-        "there are no packages yet (a later step)"
+        "packages are not offered"
     ),
     open!(323, "recommended", "The key of the authority for client certificates is stored separately.", "see C-177"),
     row!(
@@ -26,11 +26,12 @@ pub(crate) const ROWS: &[Row] = &[
         "Inbound data is escaped when it is shown, and limited per field and per credential.",
         c_324_inbound_data_is_escaped_and_capped
     ),
-    open!(
+    elsewhere!(
         325,
         "derived",
         "Tenants are separated from each other.",
-        "there are no tenants: one cluster serves one organisation"
+        "src/api/router/teams_tests.rs",
+        ["no_route_shows_or_changes_anything_outside_the_team"]
     ),
     row!(
         326,
