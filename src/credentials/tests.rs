@@ -112,7 +112,7 @@ fn a_certificate_counts_only_with_the_enrolled_key_a_trusted_authority_and_in_ti
     let (mut fleet, signer) = enrolled(&key, &vault);
     let certificate = signer.sign(&key, AGENT, NOW, END).unwrap();
     assert_eq!(agent_of(&fleet, &certificate, NOW), Ok(AGENT));
-    assert_eq!(agent_of(&fleet, &certificate, END + 1_000), Err(CertificateRefusal::Expired));
+    assert_eq!(agent_of(&fleet, &certificate, END + 1), Err(CertificateRefusal::Expired));
 
     let of_a_thief = signer.sign(&KeyPair::generate().unwrap(), AGENT, NOW, END).unwrap();
     assert_eq!(agent_of(&fleet, &of_a_thief, NOW), Err(CertificateRefusal::Unknown));

@@ -54,6 +54,7 @@ pub(crate) fn verify<'a>(
     roots.add_parsable_certificates(authorities.map(|der| CertificateDer::from(der.as_slice())));
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(default_provider())).build();
     let verifier = verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
-    let now = UnixTime::since_unix_epoch(Duration::from_millis(now.as_ms()));
+    // The verifier drops fractions of a second, and would accept a certificate for a second after its end.
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_ms().div_ceil(1_000)));
     verifier.verify_client_cert(leaf, intermediates, now).map(drop)
 }
