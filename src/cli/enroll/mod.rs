@@ -151,8 +151,8 @@ fn choose_identity(
     let current = credentials.current(file)?;
     // The supervisor prefers the uid in its storage, but a credential opens only its own.
     let known_uid = current.as_ref().map(|it| it.uid).or(file.stored_uid()?).or(file.configured_uid());
-    let current = current.filter(|_| !args.new_identity);
     let wants_certificate = args.certificate || current.as_ref().is_some_and(Identity::is_certificate);
+    let current = current.filter(|_| !args.new_identity);
     if !wants_certificate && file.text(&["server", "auth"]).is_some() {
         return Err(EnrollError::Host(
             "`server.auth` would replace the secret: remove it, or use --certificate".into(),
