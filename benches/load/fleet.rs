@@ -6,7 +6,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
@@ -27,7 +26,6 @@ use ampora_test_kit::requests::{self, list_agents, list_rows, put_group, select_
 use ampora_time::WallTime;
 use anyhow::Context;
 use clap::Args;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::process::Server;
@@ -95,28 +93,13 @@ impl FleetSizes {
         let memory = server.memory();
         let mut latencies = Vec::new();
         for (name, request) in OPERATOR_REQUESTS.iter().chain(DASHBOARD_REQUESTS) {
-            latencies.push((*name, self.time_request(&server, request).await?));
+            latencies.push((*name, server.time_request(self.requests, request).await?));
         }
         if let Some(token) = first_page.r#continue {
             let next_page = |_| sorted_page().after(&token).request;
-            latencies.push(("next_sorted_page", self.time_request(&server, next_page).await?));
+            latencies.push(("next_sorted_page", server.time_request(self.requests, next_page).await?));
         }
         Ok(FleetCost { memory, fleet_bytes, latencies })
-    }
-
-    /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
-    async fn time_request(&self, server: &Server, request: impl Fn(u16) -> Request) -> anyhow::Result<[u64; 3]> {
-        let mut latencies_us = Vec::new();
-        for turn in 0..self.requests {
-            let (request, target) = (request(turn), request(turn).target());
-            let began = SystemClock.micros();
-            server.call(Call::<IgnoredAny>::from(request)).await.context(target)?;
-            latencies_us.push(SystemClock.micros().saturating_sub(began));
-        }
-        latencies_us.sort_unstable();
-        let percentile = |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
-        let micros = |percent| percentile(percent).copied().unwrap_or_default();
-        Ok([50, 95, 99].map(micros))
     }
 }
 
@@ -216,9 +199,10 @@ fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     let mut interner = StringInterner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
-        let mut record = agent_record(n as u128);
-        interner.intern_record(&mut record);
-        (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
+        let record = agent_record(n as u128);
+        let (key, mut row) = (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
+        interner.intern_row(&mut row);
+        (key, row)
     });
     let fleet = Fleet::load(std::iter::once((RowKey::Meta, meta)).chain(records))?;
     let after = memory_bytes(std::process::id(), "VmRSS");

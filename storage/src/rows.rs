@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::generations::remove_other_generations;
-use self::keys::{generation_key, in_memory_ranges, row_key};
+use self::keys::row_key;
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
@@ -302,22 +302,7 @@ impl RowStore for Rows {
     fn load(&self) -> io::Result<LoadedState> {
         let kv = &*self.shared.kv;
         let header = read_header(kv)?;
-        let prefix = generation_key(header.generation);
-        let mut rows = Vec::new();
-        let end = match header.generation.checked_add(1) {
-            Some(next) => generation_key(next),
-            None => vec![ROWS_PREFIX + 1],
-        };
-        for (from, to) in in_memory_ranges(&prefix, end) {
-            parts::walk(kv, &from, &to, |kv_key, value| {
-                let key_bytes = kv_key.get(prefix.len()..).unwrap_or_default();
-                let key = RowKey::from_bytes(key_bytes)
-                    .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key"))?;
-                rows.push((key, decode(EnvelopeKind::Row, &value)?));
-                Ok(true)
-            })?;
-        }
-        Ok(LoadedState { state: header.applied, rows })
+        Ok(LoadedState { rows: load::read_rows(kv, header.generation)?, state: header.applied })
     }
 
     fn stage(&self, change: EntryChanges) {
@@ -409,6 +394,7 @@ impl RowStore for Rows {
 
 mod generations;
 mod keys;
+mod load;
 mod manual;
 
 #[cfg(test)]

@@ -28,7 +28,6 @@ use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Proposal, SessionOp};
 use crate::records::StringInterner;
-use crate::rows::{Row, RowKey};
 
 /// The state machine of one node.
 #[derive(Clone)]
@@ -48,32 +47,21 @@ pub struct StateMachine {
 /// The assumed size of entries that have no proposal.
 const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
-/// Builds a fleet from rows, and interns the strings of its records to save memory.
-fn load_fleet(rows: impl Iterator<Item = (RowKey, Row)>, interner: &mut StringInterner) -> io::Result<Fleet> {
-    let rows = rows.map(|(key, mut row)| {
-        if let Row::Agent(record) = &mut row {
-            interner.intern_record(Arc::make_mut(record));
-        }
-        if let Row::Enrollment(enrollment) = &mut row {
-            interner.intern_enrollment(Arc::make_mut(enrollment));
-        }
-        (key, row)
-    });
-    Fleet::load(rows).map_err(io::Error::other)
-}
+/// The number of operations from which a batch takes milliseconds to apply.
+const LARGE_BATCH_OPS: usize = 64;
 
 /// Replaces the content of the store with a snapshot. Returns the new fleet.
-fn install(
-    store: &dyn RowStore,
-    mut interner: StringInterner,
-    state: &AppliedState,
-    snapshot: &SnapshotData,
-) -> io::Result<(Fleet, StringInterner)> {
+fn install(store: &dyn RowStore, state: &AppliedState, snapshot: &SnapshotData) -> io::Result<Fleet> {
     let rows = snapshot.rows()?;
     let in_memory = rows.iter().filter(|(key, _)| !key.kind().is_disk_only);
-    let fleet = load_fleet(in_memory.cloned(), &mut interner)?;
+    let fleet = Fleet::load(in_memory.cloned()).map_err(io::Error::other)?;
     store.install(state, &rows)?;
-    Ok((fleet, interner))
+    Ok(fleet)
+}
+
+fn is_large_batch(entry: &EntryOf<TypeConfig>) -> bool {
+    let EntryPayload::Normal(entry) = &entry.payload else { return false };
+    matches!(&entry.proposal, Proposal::NodeBatch(batch) if batch.ops.len() >= LARGE_BATCH_OPS)
 }
 
 /// Interns the strings in an entry's reports, so that equal strings share one allocation.
@@ -101,8 +89,7 @@ impl StateMachine {
     /// If rows are damaged or inconsistent.
     pub fn load(store: Arc<dyn RowStore>, sink: Arc<dyn EffectSink>, last_replayed_index: u64) -> io::Result<Self> {
         let loaded = store.load()?;
-        let mut interner = StringInterner::default();
-        let fleet = load_fleet(loaded.rows.into_iter(), &mut interner)?;
+        let fleet = Fleet::load(loaded.rows.into_iter()).map_err(io::Error::other)?;
         let view = View { fleet: fleet.clone(), applied_index: loaded.state.index() };
         Ok(Self {
             state: loaded.state,
@@ -113,7 +100,7 @@ impl StateMachine {
             last_replayed_index,
             log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
             agreement: Arc::default(),
-            interner,
+            interner: StringInterner::default(),
         })
     }
 
@@ -221,9 +208,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            let is_large = is_large_batch(&entry);
             let outcome = self.apply_one(entry);
             if let Some(responder) = responder {
                 responder.send(outcome);
+            }
+            if is_large {
+                // Heartbeats share this thread. A run of large entries must not hold them up until an election starts.
+                tokio::task::yield_now().await;
             }
         }
         Ok(())
@@ -239,13 +231,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
         let state = AppliedState { last: meta.last_log_id, membership: meta.last_membership.clone() };
-        let (store, interner, new_state) = (self.store.clone(), self.interner.clone(), state.clone());
+        let (store, new_state) = (self.store.clone(), state.clone());
         // This may take seconds, and consensus must stay responsive.
-        let work = move || install(&*store, interner, &new_state, &snapshot);
-        let (fleet, interner) = offload(work).await??;
+        let fleet = offload(move || install(&*store, &new_state, &snapshot)).await??;
         self.state = state;
         self.fleet = fleet;
-        self.interner = interner;
         self.agreement.clear();
         self.publish_view(self.state.index());
         self.sink.fleet_replaced(self.state.index());

@@ -39,7 +39,7 @@ const PART_DEADLINE: Duration = Duration::from_secs(10);
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
 
 /// The upper bound of the time limit for the last part.
-const INSTALL_DEADLINE_MAX: Duration = Duration::from_secs(300);
+const INSTALL_DEADLINE_MAX: Duration = Duration::from_secs(600);
 
 /// The minimum time that a follower gets to write entries to its disk. openraft suggests 75 ms, which a busy disk
 /// exceeds.
@@ -106,10 +106,10 @@ impl Connection {
             let mut bytes = 0;
             let mut batch: Vec<(RowKey, Row)> = Vec::new();
             while bytes < PART_BYTES
-                && let Some((key, row)) = rows.next()
+                && let Some(row) = rows.next()
             {
                 bytes += row_bytes(&row);
-                batch.push((key, row));
+                batch.push(row);
             }
             let part = SnapshotPart {
                 vote,

@@ -14,6 +14,7 @@ use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use super::wire::{RaftRequest, RaftResponse, Request, Response, SnapshotPart, row_bytes};
 use crate::ids::NodeId;
+use crate::records::StringInterner;
 use crate::rows::{Row, RowKey};
 
 /// The maximum size of a snapshot. Larger ones are rejected, to protect the memory of this node.
@@ -27,12 +28,13 @@ pub(super) struct IncomingSnapshot {
     previous_part: Option<SnapshotPart>,
     rows: Vec<(RowKey, Row)>,
     bytes: usize,
+    interner: StringInterner,
 }
 
 impl IncomingSnapshot {
     /// Adds the next part. Returns all rows once the last part has arrived.
     fn add_part(&mut self, from: NodeId, mut part: SnapshotPart) -> Result<Option<Vec<(RowKey, Row)>>, Arc<str>> {
-        let rows = std::mem::take(&mut part.rows);
+        let mut rows = std::mem::take(&mut part.rows);
         if part.number == 0 {
             *self = Self::default();
             self.from = from;
@@ -48,11 +50,12 @@ impl IncomingSnapshot {
                 return Err("a part of the snapshot is missing; send it again from the start".into());
             }
         }
-        self.bytes = rows.iter().map(|(_, row)| row_bytes(row)).fold(self.bytes, usize::saturating_add);
+        self.bytes = rows.iter().map(row_bytes).fold(self.bytes, usize::saturating_add);
         if self.bytes > SNAPSHOT_BYTES_MAX {
             *self = Self::default();
             return Err("the snapshot exceeds the size limit".into());
         }
+        rows.iter_mut().for_each(|(_, row)| self.interner.intern_row(row));
         self.rows.extend(rows);
         if part.is_last {
             let complete = std::mem::take(self);
@@ -126,4 +129,18 @@ impl Consensus {
 
 fn or_refused(response: Result<Response, RaftError<TypeConfig>>) -> Response {
     response.unwrap_or_else(|error| Response::Refused(error.to_string().into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fleet::tests::Log;
+
+    #[test]
+    fn a_snapshot_has_room_for_millions_of_agents() {
+        let mut log = Log::with_node();
+        log.add_agent(1, "prod");
+        let row = log.fleet.rows().find(|(key, _)| matches!(key, RowKey::Agent(_))).unwrap();
+        assert!(row_bytes(&row) * 5_000_000 < SNAPSHOT_BYTES_MAX);
+    }
 }

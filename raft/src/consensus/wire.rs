@@ -15,20 +15,20 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 
 use super::type_config::TypeConfig;
+use crate::fleet::sizes::encoded_bytes;
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::Outcome;
 use crate::proposal::{Origin, Proposal};
-use crate::records::AgentRecord;
 use crate::rows::{Row, RowKey};
 
 /// The target size of one part of a snapshot, as estimated by [`row_bytes`].
-pub(super) const PART_BYTES: usize = 2 * 1024 * 1024;
+pub(super) const PART_BYTES: usize = 512 * 1024;
 
 /// The maximum size of an encoded message: the largest batch of entries read from the log, plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 6 * 1024 * 1024;
 
-/// The maximum size of a row that is not a part of a body.
-const RECORD_BYTES_MAX: usize = AgentRecord::BYTES_MAX;
+/// The size that even the smallest row of a snapshot counts for, because it takes more space in memory.
+const ROW_BYTES_MIN: usize = 256;
 
 /// A request to another node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -199,6 +199,6 @@ pub struct MemberState {
 }
 
 /// An upper bound for the size of a row in a [`SnapshotPart`].
-pub(super) fn row_bytes(row: &Row) -> usize {
-    if let Row::BodyPart(bytes) = row { bytes.len() + RECORD_BYTES_MAX } else { RECORD_BYTES_MAX }
+pub(super) fn row_bytes(row: &(RowKey, Row)) -> usize {
+    encoded_bytes(row).max(ROW_BYTES_MIN)
 }

@@ -1,6 +1,6 @@
 //! The course of an agent: the release that it was given, how it fares with it, and its way back.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,14 @@ pub struct Course {
     pub unrenderable: Box<[Unrenderable]>,
     /// Wall time at which the agent got or lost a team. Its team does not see the history before that.
     pub team_since: WallTime,
+}
+
+impl Course {
+    /// Returns the course of an agent that was never given anything. All such agents share it.
+    pub(crate) fn blank() -> &'static Arc<Self> {
+        static BLANK: LazyLock<Arc<Course>> = LazyLock::new(Arc::default);
+        &BLANK
+    }
 }
 
 /// An attempt to move an agent to a release.

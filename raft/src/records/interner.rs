@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{AgentRecord, AgentUpdate, Description, Enrollment};
+use super::{AgentRecord, AgentUpdate, Course, Description, Enrollment};
+use crate::rows::Row;
 
 /// The number of cached strings. A fleet has a few dozen common strings, which are rarely evicted.
 const SLOTS: usize = 4096;
@@ -25,9 +26,20 @@ impl Default for StringInterner {
 }
 
 impl StringInterner {
-    /// Interns the strings of a record loaded from the store.
-    pub fn intern_record(&mut self, record: &mut AgentRecord) {
+    /// Interns the strings of a row. Call this right after decoding it, so that the next row can reuse the memory.
+    pub fn intern_row(&mut self, row: &mut Row) {
+        if let Row::Agent(record) = row {
+            self.intern_record(Arc::make_mut(record));
+        } else if let Row::Enrollment(enrollment) = row {
+            self.intern_enrollment(Arc::make_mut(enrollment));
+        }
+    }
+
+    fn intern_record(&mut self, record: &mut AgentRecord) {
         self.intern_description(&mut record.description);
+        if record.course == *Course::blank() {
+            record.course = Arc::clone(Course::blank());
+        }
         for (key, value) in &mut record.server_labels {
             self.intern(key);
             self.intern(value);
@@ -42,8 +54,7 @@ impl StringInterner {
         }
     }
 
-    /// Interns the strings of an enrollment loaded from the store. Many agents use the same token.
-    pub fn intern_enrollment(&mut self, enrollment: &mut Enrollment) {
+    fn intern_enrollment(&mut self, enrollment: &mut Enrollment) {
         self.intern(&mut enrollment.token);
         for (key, value) in &mut enrollment.labels {
             self.intern(key);

@@ -38,7 +38,7 @@ pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
 
 /// The maximum timeout of a call. It is long because the last chunk of a snapshot is answered only after the whole
 /// snapshot has been installed.
-const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
+const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 /// The time limit for receiving a payload, counted from the arrival of its header.
 const PAYLOAD_TIMEOUT: Duration = Duration::from_secs(30);

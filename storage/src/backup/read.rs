@@ -6,6 +6,7 @@
 use std::io::{self, Read};
 
 use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::records::StringInterner;
 use ampora_raft::rows::{Row, RowKey};
 use sha2::{Digest, Sha256};
 
@@ -22,6 +23,7 @@ pub struct Reader<R> {
     header: Header,
     counts: RowCounts,
     chunks: u64,
+    interner: StringInterner,
     /// The hash of the backup, set once the end chunk has been verified.
     verified_sha256: Option<[u8; 32]>,
 }
@@ -59,7 +61,14 @@ impl<R: Read> Reader<R> {
         if header.feature_level > FEATURE_LEVEL {
             return Err(BackupError::NewerFeatureLevel { found: header.feature_level, version: header.version });
         }
-        Ok(Self { input, header, counts: RowCounts::default(), chunks: 0, verified_sha256: None })
+        Ok(Self {
+            input,
+            header,
+            counts: RowCounts::default(),
+            chunks: 0,
+            interner: StringInterner::default(),
+            verified_sha256: None,
+        })
     }
 
     /// Returns the header.
@@ -104,7 +113,8 @@ impl<R: Read> Reader<R> {
             let message = format!("a row of an unknown kind, written by ampora {version}");
             return Err(damaged(offset, &message));
         };
-        let row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
+        let mut row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
+        self.interner.intern_row(&mut row);
         self.counts.add(&key);
         Ok((key, row))
     }

@@ -8,6 +8,7 @@ use ampora_raft::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
 use ampora_raft::records::{FileMeta, Synopsis};
 use ampora_time::{FleetTime, WallTime};
 
+use super::keys::generation_key;
 use super::*;
 use crate::flush::untimed;
 use crate::kv::CrashKv;

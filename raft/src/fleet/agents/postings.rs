@@ -52,6 +52,26 @@ impl Posting {
 }
 
 impl Postings {
+    /// Builds the index of agents, which must be sorted by uid, from the distinct terms of each. This is several times
+    /// faster than inserting the postings one by one.
+    pub(in crate::fleet) fn of<T: IntoIterator<Item = TermHash>>(
+        agents: impl Iterator<Item = (InstanceUid, T)>,
+    ) -> Self {
+        // A term and the position of an agent sort like their posting, and take less than half of its space.
+        let (mut uids, mut pairs) = (Vec::new(), Vec::<(TermHash, u32)>::new());
+        for (position, (uid, terms)) in (0..).zip(agents) {
+            uids.push(uid);
+            pairs.extend(terms.into_iter().map(|term| (term, position)));
+        }
+        pairs.sort_unstable_by_key(|(term, position)| u64::from(*term) << 32 | u64::from(*position));
+        let blocks = pairs.chunks(BLOCK_MAX).map(|pairs| {
+            let mut block = Vec::with_capacity(pairs.len());
+            block.extend(pairs.iter().filter_map(|(term, at)| Some(Posting::new(*term, *uids.get(*at as usize)?))));
+            Arc::new(block)
+        });
+        Self { recent: PostingSet::default(), settled: PostingSet { blocks: Arc::new(blocks.collect()) } }
+    }
+
     /// Adds a posting, which must not be in the index yet.
     pub(in crate::fleet) fn insert(&mut self, term: TermHash, uid: InstanceUid) {
         let block_index = self.recent.insert(Posting::new(term, uid));
@@ -202,10 +222,9 @@ mod tests {
                     copies.push((postings.clone(), model.clone()));
                 }
             }
-            let mut rebuilt = Postings::default();
-            for (term, uid) in &model {
-                rebuilt.insert(*term, *uid);
-            }
+            let terms_of = |uid| Vec::from_iter((0..3).filter(|term| model.contains(&(*term, uid))));
+            let rebuilt = Postings::of((0..=u8::MAX).map(uid).map(|uid| (uid, terms_of(uid))));
+            assert_matches(&rebuilt, &model);
             prop_assert_eq!(&postings, &rebuilt);
             assert_matches(&postings, &model);
             for (postings, model) in &copies {

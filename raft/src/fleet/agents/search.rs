@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::postings::TermHash;
+use super::postings::{Postings, TermHash};
 use crate::fleet::{Derived, Fleet};
 use crate::ids::InstanceUid;
 use crate::records::{AgentRecord, TEAM_LABEL};
@@ -187,9 +187,23 @@ impl SearchPlan {
 }
 
 impl Derived {
+    /// Builds the indices of all agents, which must be sorted by uid.
+    pub(in crate::fleet) fn index_all_agents<'a>(&mut self, agents: impl Iterator<Item = &'a Arc<AgentRecord>>) {
+        self.postings = Postings::of(agents.map(|agent| {
+            self.index_course(None, Some(agent));
+            self.index_undescribed(None, Some(agent));
+            (agent.uid, term_hashes(agent))
+        }));
+    }
+
     /// Updates the indices after an agent changed. `old` is `None` if it was added; `new` is `None` if it was removed.
     pub(in crate::fleet) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         self.index_course(old, new);
+        self.index_undescribed(old, new);
+        self.index_terms(old, new);
+    }
+
+    fn index_undescribed(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         let uid_if_undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());
             record.map(|record| record.uid)
@@ -203,6 +217,9 @@ impl Derived {
             }
             (_, _) => {}
         }
+    }
+
+    fn index_terms(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         if let (Some(old), Some(new)) = (old, new)
             && (Arc::ptr_eq(&old.description, &new.description) || old.description == new.description)
             && old.server_labels == new.server_labels

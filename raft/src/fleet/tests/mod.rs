@@ -44,8 +44,8 @@ use crate::selector::Selector;
 
 /// A fleet, together with the index and time that are needed to apply the next log entry to it.
 #[derive(Clone, Default)]
-struct Log {
-    fleet: Fleet,
+pub(crate) struct Log {
+    pub(crate) fleet: Fleet,
     index: u64,
     fleet_time: FleetTime,
     /// The number of the last batch that `NODE` sent.
@@ -70,7 +70,7 @@ const NODE: NodeId = NodeId(1);
 
 impl Log {
     /// A fleet with one node that is live in its first epoch.
-    fn with_node() -> Self {
+    pub(crate) fn with_node() -> Self {
         let mut log = Self::default();
         log.register(NODE);
         log
@@ -144,7 +144,7 @@ impl Log {
     }
 
     /// Adds agent `n`, owned by `NODE`, with the label `env` and all capabilities. Returns the fence of its session.
-    fn add_agent(&mut self, n: u64, env: &str) -> Fence {
+    pub(crate) fn add_agent(&mut self, n: u64, env: &str) -> Fence {
         let fence = self.claim(n);
         let outcomes = self.apply_batch(vec![report(n, env_update(env))]);
         assert_eq!(outcomes, [OpOutcome::Done]);

@@ -15,7 +15,7 @@ use crate::fleet::Fleet;
 use crate::fleet::context::Context;
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::OpOutcome;
-use crate::records::{AgentRecord, AgentUpdate, ConfigState, Session, Transport};
+use crate::records::{AgentRecord, AgentUpdate, ConfigState, Course, Session, Transport};
 
 impl Fleet {
     /// Grants `owner` a new session for the agent, and creates the agent's record if there is none.
@@ -96,7 +96,7 @@ pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> Ag
         capabilities: 0,
         health: None,
         config: ConfigState::default(),
-        course: Arc::default(),
+        course: Arc::clone(Course::blank()),
         effective: None,
         components_hash: None,
         components: None,
