@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_live::index::AgentIndex;
-use ampora_raft::fleet::{Desired, Fleet};
+use ampora_live::index::{AgentIndex, Shortfall};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AgentRecord, Group, ReleaseRef};
 use ampora_rest::groups::GroupAgents;
@@ -37,12 +37,9 @@ pub struct MemberCounts {
 pub struct OverlapCounts(BTreeMap<Arc<str>, usize>);
 
 impl OverlapCounts {
-    /// Counts an agent that matches the selector of the group `name`, if `desired` places it in another group.
-    pub(crate) fn add(&mut self, name: &str, desired: &Desired) {
-        let other = desired.group.as_ref();
-        if let Some(other) = other.filter(|other| *other.name != *name) {
-            *self.0.entry(Arc::clone(&other.name)).or_default() += 1;
-        }
+    /// Counts an agent that belongs to the group `other`.
+    pub(crate) fn add(&mut self, other: &Arc<str>) {
+        *self.0.entry(Arc::clone(other)).or_default() += 1;
     }
 
     /// Returns the groups with the largest counts, in descending order.
@@ -55,11 +52,20 @@ impl OverlapCounts {
     }
 }
 
-/// Returns whether an agent accepts remote configuration but does not run its target version.
-pub(crate) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
-    let group = desired.group.as_deref();
-    let version = group.and_then(|group| fleet.target_release_for(group, record));
-    version.is_some_and(|version| record.accepts_config() && !record.runs(version))
+/// The numbers of members that cannot run the target version of their group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UnableCounts {
+    /// Members of another kind.
+    pub wrong_kind: usize,
+    /// Members for which it cannot be rendered.
+    pub unrenderable: usize,
+}
+
+impl UnableCounts {
+    pub(crate) fn add(&mut self, shortfall: Option<Shortfall>) {
+        self.wrong_kind += usize::from(shortfall == Some(Shortfall::WrongKind));
+        self.unrenderable += usize::from(shortfall == Some(Shortfall::Unrenderable));
+    }
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
@@ -85,6 +91,8 @@ pub struct GroupCounts {
     pub members: MemberCounts,
     /// The agents that belong to other groups.
     pub taken_by: OverlapCounts,
+    /// The members that cannot run the target version.
+    pub unable: UnableCounts,
 }
 
 impl GroupCounts {
@@ -94,11 +102,14 @@ impl GroupCounts {
             return;
         }
         let desired = fleet.desired(record);
-        let actual_group = desired.group.as_ref();
-        if actual_group.is_some_and(|actual| actual.name == group.name) {
-            self.members.add(fleet, group, record, desired.has_failed);
+        match &desired.group {
+            Some(actual) if actual.name == group.name => {
+                self.members.add(fleet, group, record, desired.has_failed);
+                self.unable.add(Shortfall::of(fleet, group, record));
+            }
+            Some(other) => self.taken_by.add(&other.name),
+            None => {}
         }
-        self.taken_by.add(&group.name, &desired);
     }
 }
 
@@ -115,7 +126,7 @@ pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
 }
 
 impl MemberCounts {
-    /// Counts a member. `has_failed` is [`Desired::has_failed`].
+    /// Counts a member. `has_failed` is [`ampora_raft::fleet::Desired::has_failed`].
     fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord, has_failed: bool) {
         self.matched += 1;
         if !fleet.session_valid(record) {

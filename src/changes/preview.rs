@@ -1,38 +1,23 @@
 //! Lists the members and affected agents of a current or proposed group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_raft::consensus::View;
+use ampora_live::index::{AgentIndex, Shortfall};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{Edit, PutGroup};
 use ampora_raft::records::{AgentRecord, Group};
-use ampora_rest::changes::Effect;
-use ampora_rest::groups::{GroupAgents, PreviewAgent};
+use ampora_rest::groups::PreviewAgent;
 use ampora_rollouts::impact::AgentImpact;
 use ampora_view::redact;
 
 use crate::groups::group_version;
-use crate::members::{OverlapCounts, is_outdated};
+use crate::members::{OverlapCounts, UnableCounts};
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, RequestedChange};
-
-/// The fleet before and after a proposed change.
-pub struct FleetComparison {
-    before: Fleet,
-    /// The fleet with the change applied.
-    pub after: Fleet,
-    /// The effect of the change.
-    pub effect: Effect,
-    /// The name of the previewed group.
-    name: Arc<str>,
-    /// Whether the query proposes a change. If not, `before` and `after` are equal.
-    is_change: bool,
-}
 
 /// The totals of a preview, and one page of its agents.
-#[derive(Debug)]
-pub struct PreviewPage {
+#[derive(Debug, Default)]
+pub struct Preview {
     /// The members and the affected agents, in UID order.
     pub items: Vec<PreviewAgent>,
     /// The UID after which the next page starts, if there is one.
@@ -43,94 +28,99 @@ pub struct PreviewPage {
     pub would_change: usize,
     /// The number of disconnected agents that would change.
     pub disconnected: usize,
-    /// Other groups that contain agents matching the selector, largest overlap first.
-    pub taken_by: Vec<GroupAgents>,
+    /// The agents that match the selector, but belong to other groups.
+    pub taken_by: OverlapCounts,
+    /// The members that cannot run the version of the group.
+    pub unable: UnableCounts,
 }
 
-impl FleetComparison {
-    /// Applies the edit of the group `name`, if any, to a copy of the fleet.
-    ///
-    /// # Errors
-    /// Fails if the edit would be refused, or if there is neither an edit nor a group.
-    pub async fn new(
-        context: &ChangeContext<'_>,
-        view: &View,
-        name: Arc<str>,
-        edit: Option<PutGroup>,
-    ) -> Result<Self, ChangeError> {
-        let is_change = edit.is_some();
-        let (after, effect) = match edit {
-            Some(put) => {
-                let planned = context.plan(view, RequestedChange::from(Edit::PutGroup(put))).await?;
-                (planned.after.fleet, planned.effect)
+/// The agents that a preview lists.
+#[derive(Clone, Copy, Debug)]
+pub struct PreviewPage {
+    /// The UID after which the page starts.
+    pub after: Option<InstanceUid>,
+    /// The maximum number of agents.
+    pub limit: usize,
+}
+
+/// The place of one agent in a preview.
+#[derive(Clone, Copy)]
+struct Verdict {
+    is_member: bool,
+    is_affected: bool,
+    is_connected: bool,
+}
+
+impl Preview {
+    /// Previews a group as it is. Reads the records only of listed agents, and of those that another group may have
+    /// taken.
+    pub fn of_current(index: &AgentIndex, group: &Group, page: PreviewPage) -> Self {
+        let fleet = &index.fleet;
+        // A team does not see every group of its agents.
+        let is_rival = |name: &&Arc<str>| fleet.group(name).is_none_or(|other| other.may_take_from(group));
+        let rivals: BTreeSet<_> = index.groups_with_members().filter(is_rival).collect();
+        let mut preview = Self::default();
+        for agent in index.agents(None) {
+            let Some(name) = &agent.assignment.group else { continue };
+            if *name == group.name {
+                let shortfall = agent.assignment.shortfall;
+                let is_affected = shortfall == Some(Shortfall::Outdated);
+                let verdict = Verdict { is_member: true, is_affected, is_connected: agent.owner.is_some() };
+                preview.unable.add(shortfall);
+                preview.add([fleet, fleet], (agent.uid, &agent.record), verdict, page);
+            } else if rivals.contains(name) && group.selects(&agent.record) {
+                preview.taken_by.add(name);
             }
-            None if view.fleet.group(&name).is_some() => (view.fleet.clone(), Effect::default()),
-            None => return Err(ChangeError::NothingToPreview(name)),
-        };
-        Ok(Self { before: view.fleet.clone(), after, effect, name, is_change })
+        }
+        preview
     }
 
-    /// Counts all agents, and lists up to `limit` of those after `after_uid`.
-    pub async fn page(&self, after_uid: Option<InstanceUid>, limit: usize) -> PreviewPage {
-        let (mut matched, mut would_change, mut disconnected) = (0, 0, 0);
-        let mut items = Vec::new();
-        let (mut last_uid, mut has_more) = (None, false);
-        let mut scan = AgentScan::of_change(&self.before, &self.after, Some(&self.name));
-        let mut overlap = OverlapCounts::default();
-        let group = self.after.group(&self.name);
+    /// Previews the change from `before` to `after`. `group` is the changed group in `after`.
+    pub async fn of_change(before: &Fleet, after: &Fleet, group: &Group, page: PreviewPage) -> Self {
+        let mut preview = Self::default();
+        let mut scan = AgentScan::of_change(before, after, Some(&group.name));
         while let Some(agents) = scan.next().await {
             for record in agents {
-                let (is_member, is_affected) = self.classify(record);
-                if !is_member && group.is_some_and(|group| group.selects(record)) {
-                    overlap.add(&self.name, &self.after.desired(record));
+                let name = after.group_of(record).map(|actual| &actual.name);
+                let is_member = name == Some(&group.name);
+                if is_member {
+                    preview.unable.add(Shortfall::of(after, group, record));
+                } else if let Some(name) = name.filter(|_| group.selects(record)) {
+                    preview.taken_by.add(name);
                 }
-                matched += usize::from(is_member);
-                let is_connected = self.before.session_valid(record);
-                would_change += usize::from(is_affected && is_connected);
-                disconnected += usize::from(is_affected && !is_connected);
-                let is_listed = (is_member || is_affected) && after_uid.is_none_or(|uid| record.uid > uid);
-                if !is_listed {
-                    continue;
-                }
-                if items.len() < limit {
-                    items.push(self.item(record, (is_member, is_affected)));
-                    last_uid = Some(record.uid);
-                } else {
-                    has_more = true;
-                }
+                let is_affected = AgentImpact::of(before, after, record).is_changed();
+                let verdict = Verdict { is_member, is_affected, is_connected: before.session_valid(record) };
+                preview.add([before, after], (record.uid, record), verdict, page);
             }
         }
-        let next = last_uid.filter(|_| has_more);
-        PreviewPage { items, next, matched, would_change, disconnected, taken_by: overlap.largest() }
+        preview
     }
 
-    /// Returns whether the agent belongs to the group, and whether it would change.
-    fn classify(&self, record: &AgentRecord) -> (bool, bool) {
-        let desired = self.after.desired(record);
-        let group = desired.group.as_deref();
-        let is_member = group.is_some_and(|group| group.name == self.name);
-        let is_affected = if self.is_change {
-            AgentImpact::of(&self.before, &self.after, record).is_changed()
-        } else {
-            is_member && is_outdated(&self.after, &desired, record)
-        };
-        (is_member, is_affected)
-    }
-
-    /// Builds the list item for an agent from the result of [`Self::classify`].
-    fn item(&self, record: &AgentRecord, (is_member, is_affected): (bool, bool)) -> PreviewAgent {
-        let (old, new) = (self.before.desired(record), self.after.desired(record));
-        let version = |fleet: &Fleet, group: Option<&Group>| {
-            group.and_then(|group| fleet.target_release_for(group, record)).map(group_version)
-        };
-        PreviewAgent {
-            changes: is_affected,
-            from: version(&self.before, old.group.as_deref()),
-            group: old.group.as_ref().map(|group| group.name.clone()),
-            instance_uid: record.uid,
-            matches: is_member,
-            name: redact::shared(&record.description.name),
-            to: version(&self.after, new.group.as_deref()),
+    /// Counts an agent, and lists it if it belongs on the page. Only then is its record read.
+    fn add(&mut self, fleets: [&Fleet; 2], (uid, record): (InstanceUid, &AgentRecord), it: Verdict, page: PreviewPage) {
+        self.matched += usize::from(it.is_member);
+        self.would_change += usize::from(it.is_affected && it.is_connected);
+        self.disconnected += usize::from(it.is_affected && !it.is_connected);
+        if !(it.is_member || it.is_affected) || page.after.is_some_and(|after| uid <= after) {
+            return;
         }
+        if self.items.len() < page.limit {
+            self.items.push(item(fleets, record, it));
+        } else {
+            self.next = self.items.last().map(|last| last.instance_uid);
+        }
+    }
+}
+
+fn item([before, after]: [&Fleet; 2], record: &AgentRecord, verdict: Verdict) -> PreviewAgent {
+    let version = |fleet: &Fleet| fleet.target_release_for(fleet.group_of(record)?, record).map(group_version);
+    PreviewAgent {
+        changes: verdict.is_affected,
+        from: version(before),
+        group: before.group_of(record).map(|group| group.name.clone()),
+        instance_uid: record.uid,
+        matches: verdict.is_member,
+        name: redact::shared(&record.description.name),
+        to: version(after),
     }
 }

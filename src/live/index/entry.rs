@@ -14,18 +14,25 @@ use crate::flow::{Standing, Standings};
 use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
+///
+/// The order of the fields is fixed, so that those which scans read are neighbors.
 #[derive(Debug, PartialEq, Eq)]
+#[repr(C)]
 pub struct IndexedAgent {
     /// A copy of the uid in `record`.
     pub uid: InstanceUid,
+    /// The trigrams of the texts that any role can search.
+    pub trigrams: Trigrams,
+    /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
+    name: Arc<str>,
     /// The replicated record, with its secrets.
     pub record: Arc<AgentRecord>,
     /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
-    /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
-    name: Arc<str>,
-    /// The trigrams of the texts that any role can search.
-    pub trigrams: Trigrams,
+    /// The agent's group and desired version.
+    pub assignment: Arc<Assignment>,
+    /// The node that owns the agent's session.
+    pub owner: Option<NodeId>,
     /// Whether the agent can be reached.
     pub state: AgentState,
     /// The state combined with the reported health.
@@ -34,10 +41,6 @@ pub struct IndexedAgent {
     pub config: ConfigCondition,
     /// Whether the agent's data arrives.
     pub flow: Standing,
-    /// The agent's group and desired version.
-    pub assignment: Arc<Assignment>,
-    /// The node that owns the agent's session.
-    pub owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
     pub(super) silent_since: Option<WallTime>,
 }
@@ -58,10 +61,37 @@ pub struct Assignment {
     pub is_stranded: bool,
     /// Whether the agent keeps a temporary part that has ended.
     pub keeps_ended_part: bool,
+    /// Why the agent does not run the target release of its group, although it accepts remote configuration.
+    pub shortfall: Option<Shortfall>,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
     /// The rollout that made the agent's last offer, or that continues it.
     pub offered_in: Option<RolloutId>,
+}
+
+/// The reason why a member does not run the target release of its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Shortfall {
+    /// The member can run the release.
+    Outdated,
+    /// The release is made for another kind of agent.
+    WrongKind,
+    /// The release cannot be rendered for the member.
+    Unrenderable,
+}
+
+impl Shortfall {
+    /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
+    pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
+        let target = fleet.target_release(group).filter(|_| member.accepts_config())?;
+        if !member.has_kind_for(target) {
+            Some(Self::WrongKind)
+        } else if !member.can_render(target) {
+            Some(Self::Unrenderable)
+        } else {
+            (!member.runs(target)).then_some(Self::Outdated)
+        }
+    }
 }
 
 /// The distinct assignments of the agents in one update of the index.
@@ -112,6 +142,7 @@ impl IndexedAgent {
                 has_failed: desired.has_failed,
                 is_stranded: is_stranded(record, &desired, fleet),
                 keeps_ended_part: keeps_ended_part(record, &desired),
+                shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),
                 desired: desired.version,
                 rollout: group.and_then(|group| group.rollout),
                 offered_in: record.trial().and_then(|trial| fleet.rollout_of(trial).map(|it| it.id).or(trial.rollout)),
@@ -119,6 +150,11 @@ impl IndexedAgent {
             owner: context.session(fleet, record).map(|session| session.node),
             silent_since: fleet.silence(record).map(|silence| silence.since),
         }
+    }
+
+    /// Reads from each cache line of the fields that scans use; see [`super::prefetched`].
+    pub(super) fn touch(&self) -> usize {
+        usize::from(self.uid.as_bytes()[0]) ^ self.name.len() ^ self.condition as usize
     }
 
     /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.

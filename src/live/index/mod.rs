@@ -5,6 +5,7 @@
 //! affect.
 
 mod entry;
+mod prefetch;
 mod problems;
 mod redaction;
 mod tally;
@@ -22,7 +23,8 @@ use ampora_time::FleetTime;
 use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
-pub use self::entry::IndexedAgent;
+pub use self::entry::{IndexedAgent, Shortfall};
+pub(crate) use self::prefetch::prefetched;
 pub use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
 use self::tally::Tally;
@@ -208,7 +210,7 @@ impl AgentIndex {
     /// Iterates over the agents after `after`, sorted by uid.
     pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        self.shown.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent)
+        prefetched(self.shown.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent), |agent| agent.touch())
     }
 
     /// Returns the agents that were recomputed since `old`, sorted.
@@ -234,6 +236,11 @@ impl AgentIndex {
     /// Returns the number of members of a group.
     pub fn count_members(&self, group: &str) -> usize {
         self.shown.by_group.get(group).copied().unwrap_or(0)
+    }
+
+    /// Iterates over the names of the groups that have members.
+    pub fn groups_with_members(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.shown.by_group.into_iter().map(|(name, _)| name)
     }
 
     /// Returns the numbers of agents by group and standing.

@@ -18,6 +18,7 @@ type LabelPair = (Arc<str>, Arc<str>);
 #[derive(Default)]
 pub(super) struct Redactor {
     texts: HashMap<Arc<str>, Arc<str>>,
+    labels: HashMap<LabelPair, LabelPair>,
 }
 
 impl Redactor {
@@ -38,7 +39,7 @@ impl Redactor {
         } else {
             redacted.description = Arc::new(self.redact_description(&record.description));
             for label in &mut redacted.server_labels {
-                *label = redact_label(&label.0, &label.1);
+                *label = self.redact_label(&label.0, &label.1);
             }
         }
         redacted.config.error = self.redact_text(&record.config.error);
@@ -56,7 +57,7 @@ impl Redactor {
 
     fn redact_description(&mut self, description: &Description) -> Description {
         let labels = description.labels.iter().map(|label| {
-            let (key, value) = redact_label(&label.key, &label.value);
+            let (key, value) = self.redact_label(&label.key, &label.value);
             Label { key, value, scalar: label.scalar }
         });
         Description {
@@ -78,8 +79,16 @@ impl Redactor {
         }
         redacted
     }
-}
 
-fn redact_label(key: &Arc<str>, value: &Arc<str>) -> LabelPair {
-    (redact::shared(key), redact::labelled(key, value))
+    fn redact_label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
+        let label = (Arc::clone(key), Arc::clone(value));
+        if let Some(hit) = self.labels.get(&label) {
+            return hit.clone();
+        }
+        let redacted = (self.redact_text(key), redact::labelled(key, value));
+        if self.labels.len() < CACHE_MAX {
+            self.labels.insert(label, redacted.clone());
+        }
+        redacted
+    }
 }

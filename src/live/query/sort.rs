@@ -8,7 +8,7 @@ use ampora_raft::records::Role;
 use ampora_raft::selector::{Field, Key, ReservedKey};
 
 use super::Column;
-use crate::index::{AgentIndex, IndexedAgent};
+use crate::index::{AgentIndex, IndexedAgent, prefetched};
 
 /// Only this many leading bytes of a value are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;
@@ -97,7 +97,11 @@ impl Order {
     ) -> Vec<Arc<IndexedAgent>> {
         let mut page = BinaryHeap::new();
         let mut key = SortKey::default();
-        for agent in agents {
+        let is_by_name = self.by == SortBy::Column(Column::Attribute(Key::Field(Field::Name)));
+        let touch = |agent: &&Arc<IndexedAgent>| {
+            if is_by_name { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
+        };
+        for agent in prefetched(agents, touch) {
             self.write_key(agent, &mut key);
             if after.is_some_and(|after| key <= *after) {
                 continue;

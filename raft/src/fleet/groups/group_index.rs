@@ -84,7 +84,7 @@ impl GroupIndex {
 
 impl Group {
     /// Returns `true` unless it is certain that this group takes no agent that `other` selects, now or in future.
-    pub(in crate::fleet) fn may_take_from(&self, other: &Self) -> bool {
+    pub fn may_take_from(&self, other: &Self) -> bool {
         let shares_a_team = [(self, other), (other, self)].iter().any(|(one, other)| other.admits(one.team.as_ref()));
         let (own, others) = (self.selector.expr(), other.selector.expr());
         rank(self) < rank(other) && shares_a_team && !excludes(own, others) && !excludes(others, own)

@@ -1,21 +1,14 @@
 //! Warns about members that cannot run the version of their group.
 
 use ampora_changes::groups::group_version;
-use ampora_changes::members::visit_members;
+use ampora_changes::members::UnableCounts;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{ConfigKind, Group, ReleaseRef};
 
 /// Returns the warnings about the target version of a group.
-pub(super) async fn warnings(fleet: &Fleet, group: &Group) -> [Option<String>; 2] {
+pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [Option<String>; 2] {
     let Some(release) = fleet.target_release(group) else { return [None, None] };
-    let (mut wrong_kind, mut unrenderable) = (0, 0);
-    visit_members(fleet, &group.name, |agent| {
-        if agent.accepts_config() && !agent.can_run(release) {
-            *(if agent.has_kind_for(release) { &mut unrenderable } else { &mut wrong_kind }) += 1;
-        }
-    })
-    .await;
-    [wrong_kind_warning(release, wrong_kind), cannot_render_warning(release, unrenderable)]
+    [wrong_kind_warning(release, unable.wrong_kind), cannot_render_warning(release, unable.unrenderable)]
 }
 
 fn cannot_render_warning(release: &ReleaseRef, unable: usize) -> Option<String> {

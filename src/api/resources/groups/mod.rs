@@ -93,10 +93,10 @@ fn find_group<'a>(view: &'a View, name: &str) -> Result<&'a Group, Problem> {
 
 /// Builds the representation of one group with its counts and warnings, redacted for `role`.
 async fn detailed_body(api: &Api, view: &View, group: &Group, role: Role) -> rest::Group {
-    let GroupCounts { members, taken_by } = members::of_group(&view.fleet, group).await;
+    let GroupCounts { members, taken_by, unable } = members::of_group(&view.fleet, group).await;
     let mut body = group_body(&view.fleet, group, &members, role);
     body.taken_by = Some(taken_by.largest());
-    body.warnings = Some(warnings::of(api, &view.fleet, group, role).await);
+    body.warnings = Some(warnings::of(api, &view.fleet, group, unable, role).await);
     body.applied_index = Some(view.applied_index);
     body
 }

@@ -5,15 +5,20 @@ use std::sync::Arc;
 
 use ampora_changes::groups::parse_version;
 use ampora_changes::names::{parse_group_selector, validate_name};
-use ampora_changes::preview::FleetComparison;
+use ampora_changes::preview::{Preview, PreviewPage};
+use ampora_changes::{ChangeError, RequestedChange};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{Assign, Origin, PutGroup};
+use ampora_raft::proposal::{Assign, Edit, Origin, PutGroup};
+use ampora_raft::records::Group;
+use ampora_rest::changes::Effect;
 use ampora_rest::groups::{GroupPreview, PREVIEW_GROUP, PreviewQuery};
 use axum::Json;
 use axum::extract::State;
 
 use super::warnings;
 use crate::Api;
+use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
@@ -37,35 +42,61 @@ pub(super) async fn preview(
         .after(query.r#continue.as_deref())?
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
-    let view = api.backend.view();
     let role = reader.caller.role;
     let selectors = query.selector.as_deref().map(|text| ("/query/selector".to_owned(), text));
     secret_guessing::authorize_change(&api, Vec::from_iter(selectors), role).await?;
-    let edit = proposed_change(&query, &name)?;
+    let listed = PreviewPage { after: after_uid, limit: page.limit };
+    let (view, effect, preview) = match proposed_change(&query, &name)? {
+        Some(put) => of_change(&api, &reader, put, listed).await?,
+        None => of_current(&api, Arc::clone(&name), listed).await?,
+    };
+    let warnings = warnings::of(&api, &view.fleet, find(&view.fleet, &name)?, preview.unable, role).await;
+    Ok(Json(GroupPreview {
+        applied_index: view.applied_index,
+        r#continue: preview.next.map(|uid| page.token(uid.as_bytes())),
+        disconnected: preview.disconnected,
+        effect,
+        items: preview.items,
+        matched: preview.matched,
+        name,
+        taken_by: preview.taken_by.largest(),
+        warnings,
+        would_change: preview.would_change,
+    }))
+}
+
+/// Previews a group as it is. Also returns the view that the preview is based on.
+async fn of_current(api: &Api, name: Arc<str>, page: PreviewPage) -> Result<(View, Effect, Preview), Problem> {
+    let scan = api.scan(move |index| {
+        let preview = Preview::of_current(&index, find(&index.fleet, &name)?, page);
+        Ok((View::from(&*index), Effect::default(), preview))
+    });
+    scan.await?
+}
+
+/// Previews the edit of a group. Also returns the current view with the edit applied.
+async fn of_change(
+    api: &Api,
+    reader: &ReadRequest,
+    put: PutGroup,
+    page: PreviewPage,
+) -> Result<(View, Effect, Preview), Problem> {
     let origin = Origin {
         actor: Arc::from("preview"),
         team: reader.caller.team.clone(),
         request_id: Arc::from(""),
         idempotency: None,
     };
-    let fleets = FleetComparison::new(&api.change_context_for(origin, role), &view, Arc::clone(&name), edit).await?;
-    let found = fleets.page(after_uid, page.limit).await;
-    let warnings = match fleets.after.group(&name) {
-        Some(group) => warnings::of(&api, &fleets.after, group, role).await,
-        None => Vec::new(),
-    };
-    Ok(Json(GroupPreview {
-        applied_index: view.applied_index,
-        r#continue: found.next.map(|uid| page.token(uid.as_bytes())),
-        disconnected: found.disconnected,
-        effect: fleets.effect,
-        items: found.items,
-        matched: found.matched,
-        name,
-        taken_by: found.taken_by,
-        warnings,
-        would_change: found.would_change,
-    }))
+    let (view, name) = (api.backend.view(), Arc::clone(&put.name));
+    let context = api.change_context_for(origin, reader.caller.role);
+    let planned = context.plan(&view, RequestedChange::from(Edit::PutGroup(put))).await?;
+    let fleet = planned.after.fleet;
+    let preview = Preview::of_change(&view.fleet, &fleet, find(&fleet, &name)?, page).await;
+    Ok((View { fleet, applied_index: view.applied_index }, planned.effect, preview))
+}
+
+fn find<'a>(fleet: &'a Fleet, name: &Arc<str>) -> Result<&'a Group, ChangeError> {
+    fleet.group(name).map(Arc::as_ref).ok_or_else(|| ChangeError::NothingToPreview(Arc::clone(name)))
 }
 
 /// Returns the proposed change, or `None` to preview the current group.

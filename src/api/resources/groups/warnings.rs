@@ -2,6 +2,7 @@
 
 use ampora_base::tasks::heavy;
 use ampora_changes::groups::group_version;
+use ampora_changes::members::UnableCounts;
 use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
@@ -16,14 +17,14 @@ use crate::Api;
 const LISTED_TOKENS_MAX: usize = 3;
 
 /// Returns the warnings about a group as `role` may see them, one sentence each.
-pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, role: Role) -> Vec<String> {
+pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, unable: UnableCounts, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
     let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
     let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
     let telemetry_warning = telemetry_warning(api, group).await;
     let others = [unnamed_file_warning, variables_warning, telemetry_warning, labels_warning];
-    kinds::warnings(fleet, group).await.into_iter().chain(others).flatten().collect()
+    kinds::warnings(fleet, group, unable).into_iter().chain(others).flatten().collect()
 }
 
 /// Returns a warning if a group asks for telemetry that its agents will not send.
