@@ -93,14 +93,18 @@ impl Changes {
     /// sessions that this node has lost.
     pub async fn next_desired(&self) -> (AgentSet, MovedSessions) {
         loop {
-            {
-                let mut state = self.state.lock();
-                if !state.desired.is_empty() || !state.moved.is_empty() {
-                    return (std::mem::take(&mut state.desired), std::mem::take(&mut state.moved));
-                }
+            let (agents, moved) = self.take_desired();
+            if !agents.is_empty() || !moved.is_empty() {
+                return (agents, moved);
             }
             self.desired.notified().await;
         }
+    }
+
+    /// Like [`Self::next_desired`], but does not wait.
+    pub fn take_desired(&self) -> (AgentSet, MovedSessions) {
+        let mut state = self.state.lock();
+        (std::mem::take(&mut state.desired), std::mem::take(&mut state.moved))
     }
 
     /// Waits until a rollout may have progressed.

@@ -34,13 +34,10 @@ use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
 use super::telemetry::credential;
 use super::wake::{SocketWakeup, Wakeup};
-use super::{authentication, enrollment, identity, issuance, last_seen, revocation, telemetry, transitions};
+use super::{admission, authentication, enrollment, identity, issuance, last_seen, revocation, telemetry, transitions};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
-
-/// The number of messages that a gateway may send after one wait. Their replies can then share a write.
-const MESSAGES_PER_WAIT: u8 = 16;
 
 /// Close code for a socket whose agents were all forgotten or revoked, or whose token was (RFC 6455: policy violation).
 const POLICY_VIOLATION: u16 = 1008;
@@ -88,6 +85,10 @@ impl AgentHandler for AgentEndpoint {
     fn is_suspect(&self, client: IpAddr) -> bool {
         let now = self.server.clock.boot_time();
         self.server.attempts.is_suspect(client, now)
+    }
+
+    async fn admit_socket(&self, peer: &ClientInfo) -> bool {
+        admission::admit_socket(&self.server, &peer.consumer()).await
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
@@ -295,8 +296,7 @@ impl AgentConnection for AgentSocket {
         let is_new_agent = |uid| self.agents.get(uid).is_none();
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
             // Wait before decoding, because the decoded message is several times larger.
-            Box::pin(self.server.batches.wait_for_room()).await;
-            self.admitted_messages = MESSAGES_PER_WAIT;
+            self.admitted_messages = Box::pin(self.server.batches.wait_for_room()).await;
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
         let (reply, malformed) = {
@@ -328,7 +328,7 @@ impl AgentConnection for AgentSocket {
     /// while the node has no lease, because the log may then be unavailable for a long time.
     fn may_wait(&self) -> bool {
         let server = &self.server;
-        let is_admitted = self.agents.is_empty() || self.admitted_messages > 0;
+        let is_admitted = self.agents.is_empty() || self.admitted_messages > 0 && !server.batches.is_overrun();
         server.batches.is_congested()
             && !is_admitted
             && server.batches.has_backlog(&self.consumer())

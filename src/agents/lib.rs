@@ -9,6 +9,7 @@
 //! [`server::AgentServer`] only holds state, and none of its parts refers back to it. The logic is in free functions
 //! that take the server as an argument.
 
+mod admission;
 pub mod agent;
 pub mod agent_types;
 mod attached;

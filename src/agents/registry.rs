@@ -2,7 +2,7 @@
 //!
 //! The map is sharded to reduce lock contention, and each shard is sorted for iteration to make that deterministic.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
@@ -10,7 +10,7 @@ use ampora_raft::records::Transport;
 use ampora_time::{BootTime, WallTime};
 use parking_lot::RwLock;
 
-use super::agent::{Agent, ConnectionState};
+use super::agent::{Agent, ConnectionState, POLLS};
 
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
@@ -37,6 +37,24 @@ pub struct Presence {
     pub silent_ms: u64,
     /// Whether heartbeats are expected.
     pub expects_heartbeats: bool,
+}
+
+impl Presence {
+    /// Describes an agent at the boot time `now`. `window_ms` is the configured heartbeat window.
+    pub(super) fn of(state: &ConnectionState, now: BootTime, window_ms: u64) -> Self {
+        Self {
+            connected: state.ownership.is_connected(),
+            transport: state.transport,
+            seen_at: state.seen_at,
+            silent_ms: state.intervals.scaled_silence_ms(now.ms_since(state.silent_since()), window_ms),
+            expects_heartbeats: state.expects_heartbeats,
+        }
+    }
+
+    /// Returns whether the agent is connected, and its heartbeats are overdue.
+    pub(super) fn is_silent(&self, window_ms: u64) -> bool {
+        self.connected && self.expects_heartbeats && self.silent_ms > window_ms
+    }
 }
 
 impl Default for Registry {
@@ -79,14 +97,26 @@ impl Registry {
         }
     }
 
-    /// Iterates over all agents. No lock is held between items.
+    /// Iterates over the agents whose state satisfies `test`, which is called with the locks of the agent and its shard
+    /// held. No lock is held between items.
     #[expect(clippy::disallowed_methods, reason = "each shard is sorted")]
-    pub fn agents(&self) -> impl Iterator<Item = Arc<Agent>> {
-        self.shards.iter().flat_map(|shard| {
-            let mut agents: Vec<_> = shard.read().iter().map(|(uid, agent)| (*uid, agent.clone())).collect();
-            agents.sort_unstable_by_key(|(uid, _)| uid.as_u128());
-            agents.into_iter().map(|(_, agent)| agent)
+    pub fn select(&self, test: impl Fn(&mut ConnectionState) -> bool) -> impl Iterator<Item = Arc<Agent>> {
+        self.shards.iter().flat_map(move |shard| {
+            let mut agents: Vec<_> = shard.read().values().filter(|agent| agent.with(&test)).cloned().collect();
+            agents.sort_unstable_by_key(|agent| agent.uid);
+            agents
         })
+    }
+
+    /// Returns all uids, so that those of one connection are neighbors.
+    #[expect(clippy::disallowed_methods, reason = "the result is sorted")]
+    pub fn uids_by_connection(&self) -> Vec<InstanceUid> {
+        let mut agents = Vec::new();
+        for shard in &self.shards {
+            agents.extend(shard.read().iter().map(|(uid, agent)| (agent.lock().last_connection, *uid)));
+        }
+        agents.sort_unstable();
+        agents.into_iter().map(|(_, uid)| uid).collect()
     }
 
     /// Returns the transport over which the agent is connected to this node.
@@ -106,6 +136,18 @@ impl Registry {
         uids
     }
 
+    /// Returns the number of connections that agents use. A polling agent counts as one, and so does a gateway.
+    pub fn connection_count(&self) -> usize {
+        let (mut polling, mut sockets) = (0, BTreeSet::new());
+        for agent in self.select(|state| state.ownership.is_connected()) {
+            match agent.lock().ownership.connection() {
+                Some(POLLS) => polling += 1,
+                socket => sockets.extend(socket),
+            }
+        }
+        polling + sockets.len()
+    }
+
     /// Returns the number of agents.
     pub fn count(&self) -> usize {
         self.shards.iter().map(|shard| shard.read().len()).sum()
@@ -114,12 +156,6 @@ impl Registry {
     /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.
     pub fn presence(&self, uid: InstanceUid, now: BootTime, window_ms: u64) -> Option<Presence> {
         let agent = self.get(uid)?;
-        Some(agent.with(|state| Presence {
-            connected: state.ownership.is_connected(),
-            transport: state.transport,
-            seen_at: state.seen_at,
-            silent_ms: state.intervals.scaled_silence_ms(now.ms_since(state.silent_since()), window_ms),
-            expects_heartbeats: state.expects_heartbeats,
-        }))
+        Some(agent.with(|state| Presence::of(state, now, window_ms)))
     }
 }

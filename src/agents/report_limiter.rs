@@ -17,11 +17,13 @@ const BYTES_PER_SECOND: u32 = 1024 * 1024;
 /// The time in which an empty reserve refills.
 const RESERVE_REFILL_MS: u64 = 600_000;
 
-/// The time in which the reserve regains one update. The reserve holds 300 000 updates: three for each of 100 000
-/// agents.
+/// The time in which the smallest reserve regains one update. It holds 300 000 updates.
 const RESERVE_MS_PER_UPDATE: u64 = 2;
 
-/// The number of bytes that the reserve regains per millisecond. The reserve holds about 77 MB.
+/// The reserve grows by its smallest size with every so many agents, so that it holds four updates for each.
+const AGENTS_PER_RESERVE: usize = 75_000;
+
+/// The number of bytes that the smallest reserve regains per millisecond. It holds about 77 MB.
 const RESERVE_BYTES_PER_MS: u64 = 128;
 
 /// A node's rate limiter for reports.
@@ -32,6 +34,10 @@ pub struct ReportLimiter {
     /// Boot time at which the reserve is full again. Each use postpones it, and the reserve is empty when it is
     /// [`RESERVE_REFILL_MS`] away.
     reserve_full_at: BootTime,
+    /// The size of the reserve, as a multiple of the smallest one.
+    reserve_size: u64,
+    /// The cost that is too small to postpone `reserve_full_at` by a millisecond.
+    unbooked_ms: u64,
 }
 
 impl Default for ReportLimiter {
@@ -40,11 +46,18 @@ impl Default for ReportLimiter {
             updates: TokenBucket::new(UPDATES_PER_SECOND, BootTime::ZERO),
             bytes: TokenBucket::new(BYTES_PER_SECOND, BootTime::ZERO),
             reserve_full_at: BootTime::ZERO,
+            reserve_size: 1,
+            unbooked_ms: 0,
         }
     }
 }
 
 impl ReportLimiter {
+    /// Sizes the reserve for a rollout to this many agents.
+    pub fn set_agent_count(&mut self, agents: usize) {
+        self.reserve_size = agents.div_ceil(AGENTS_PER_RESERVE).max(1) as u64;
+    }
+
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
     pub fn allows(&mut self, now: BootTime, may_burst: bool) -> bool {
         self.is_within_rate(now) || may_burst && self.reserve_full_at.ms_since(now) < RESERVE_REFILL_MS
@@ -58,8 +71,9 @@ impl ReportLimiter {
     /// the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now: BootTime) {
         if !self.is_within_rate(now) {
-            let cost_ms = (bytes as u64).div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
-            self.reserve_full_at = self.reserve_full_at.max(now) + cost_ms;
+            self.unbooked_ms += (bytes as u64).div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
+            self.reserve_full_at = self.reserve_full_at.max(now) + self.unbooked_ms / self.reserve_size;
+            self.unbooked_ms %= self.reserve_size;
             return;
         }
         self.updates.spend(1, now);
@@ -91,6 +105,13 @@ mod tests {
             send_until_limited(&mut limiter, 4096, BootTime::from_ms(10 * RESERVE_REFILL_MS), true),
             256 + 18_750
         );
+    }
+
+    #[test]
+    fn reserve_grows_with_the_number_of_agents() {
+        let mut limiter = ReportLimiter::default();
+        limiter.set_agent_count(375_000);
+        assert_eq!(send_until_limited(&mut limiter, 100, BootTime::ZERO, true), UPDATES_PER_SECOND + 4 * 375_000);
     }
 
     #[test]

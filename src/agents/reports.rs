@@ -165,6 +165,11 @@ impl PendingReports {
         }
     }
 
+    /// Returns whether the updates of any agent are held.
+    pub fn has_holds(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// Ends the hold. A pending update keeps its original due time.
     pub fn release_hold(&mut self, uid: InstanceUid) {
         if self.held.remove(&uid)

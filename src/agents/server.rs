@@ -22,6 +22,7 @@ use ampora_secrets::Vault;
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
+use super::admission::SocketLine;
 use super::agent::Agent;
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
@@ -136,6 +137,8 @@ pub struct AgentServer {
     pub registry: Registry,
     /// Claims, releases and reports that wait to be proposed to the log.
     pub batches: Arc<Batcher>,
+    /// New WebSockets that wait until the node can record their agents.
+    pub(crate) socket_line: SocketLine,
     /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
     /// Delivery outcomes that are not committed yet.
@@ -211,6 +214,7 @@ impl AgentServer {
             history: parts.history,
             tasks: Default::default(),
             registry: Default::default(),
+            socket_line: Default::default(),
             pending_marks: Default::default(),
             accepted: Default::default(),
             offers: Default::default(),
@@ -237,8 +241,7 @@ impl AgentServer {
 
     /// Sends the offers that this node could not make, such as for lack of the secrets key.
     pub fn repeat_omitted_offers(&self) {
-        let waiting = self.registry.agents().filter(|agent| agent.with(|state| state.session.repeat_omitted_offer()));
-        waiting.for_each(|agent| agent.wake());
+        self.registry.select(|state| state.session.repeat_omitted_offer()).for_each(|agent| agent.wake());
     }
 
     /// Returns the context for storing the agent's bodies.

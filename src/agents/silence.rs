@@ -13,6 +13,7 @@ use ampora_raft::proposal::{NoteSilence, SilenceNote};
 use ampora_raft::records::Silence;
 use tokio_util::sync::CancellationToken;
 
+use super::registry::Presence;
 use super::server::AgentServer;
 
 /// The interval between checks of the agents that are already recorded as silent.
@@ -43,8 +44,9 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let is_leader = server.consensus.status().leader == Some(server.proposer.node);
     let mut uids: Vec<_> = fleet.silences().map(|(uid, _)| uid).collect();
     if check_all_agents {
-        let others = server.registry.uids().into_iter();
-        uids.extend(others.filter(|uid| fleet.recorded_silence(*uid).is_none()));
+        let (now, window_ms) = (server.clock.boot_time(), server.settings.heartbeat_window_ms);
+        let silent = server.registry.select(|state| Presence::of(state, now, window_ms).is_silent(window_ms));
+        uids.extend(silent.map(|agent| agent.uid).filter(|uid| fleet.recorded_silence(*uid).is_none()));
     }
     let mut notes = Vec::new();
     for uids in uids.chunks(OPS_MAX) {
@@ -65,7 +67,7 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
 fn note_to_propose(server: &AgentServer, fleet: &Fleet, uid: InstanceUid, is_leader: bool) -> Option<SilenceNote> {
     let window_ms = server.settings.heartbeat_window_ms;
     let presence = server.presence(uid).filter(|presence| presence.connected);
-    let silent_presence = presence.filter(|presence| presence.expects_heartbeats && presence.silent_ms > window_ms);
+    let silent_presence = presence.filter(|presence| presence.is_silent(window_ms));
     let recorded = fleet.recorded_silence(uid);
     if silent_presence.is_none() && recorded.is_none() {
         return None;

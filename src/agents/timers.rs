@@ -6,7 +6,7 @@ use std::time::Duration;
 use ampora_raft::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
-use super::agent::POLLS;
+use super::agent::{ConnectionState, POLLS};
 use super::server::AgentServer;
 use super::undescribed::UndescribedTracker;
 use super::{connection_settings, delivery, telemetry, transitions};
@@ -46,6 +46,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             release_silent_polling_agents(&server);
             abandon_stranded_instructions(&server);
             connection_settings::adjust_heartbeats(&server);
+            server.batches.set_agent_count(server.registry.count());
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
             undescribed.check(&server, server.clock.boot_time());
@@ -124,15 +125,14 @@ fn request_deferred_full_states(server: &AgentServer) {
 pub(super) fn release_silent_polling_agents(server: &AgentServer) {
     let now = server.clock.boot_time();
     let window_ms = server.settings.heartbeat_window_ms;
-    for agent in server.registry.agents() {
-        let is_silent = agent.with(|state| {
-            state.transport == Transport::Http
-                && state.ownership.is_connected()
-                && now.ms_since(state.last_seen) > state.intervals.window_ms(window_ms).saturating_mul(2)
-        });
-        if is_silent {
-            transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
-        }
+    let is_silent = |state: &mut ConnectionState| {
+        state.transport == Transport::Http
+            && state.ownership.is_connected()
+            && now.ms_since(state.last_seen) > state.intervals.window_ms(window_ms).saturating_mul(2)
+    };
+    // An agent may have polled since the registry was searched.
+    for agent in server.registry.select(is_silent).filter(|agent| agent.with(is_silent)) {
+        transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
     }
 }
 
@@ -142,9 +142,10 @@ pub(super) fn release_silent_polling_agents(server: &AgentServer) {
 /// periodic because this node is not notified when another node claims a session that it has released.
 fn abandon_stranded_instructions(server: &AgentServer) {
     let now = server.clock.boot_time();
-    for agent in server.registry.agents() {
+    let is_stranded = |state: &mut ConnectionState| state.ownership.is_absent() && !state.session.is_idle();
+    for agent in server.registry.select(is_stranded) {
         let mut state = agent.lock();
-        if !state.ownership.is_absent() || state.session.is_idle() {
+        if !is_stranded(&mut state) {
             continue;
         }
         let moved = server.owned_elsewhere(agent.uid).is_some();

@@ -14,15 +14,19 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
 
-/// The maximum number of queued events: enough for a few seconds in which many agents reconnect at once.
-const EVENTS_MAX: usize = 16_384;
-
 /// The maximum size of all queued events.
-const BYTES_MAX: usize = 32 * 1024 * 1024;
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The size of the queued events from which the writer is behind. The rest of the queue is for the events of agents
+/// that the node has admitted already.
+const BEHIND_BYTES: usize = BYTES_MAX / 8;
+
+/// The number of events for which an empty queue keeps its memory.
+const IDLE_CAPACITY: usize = 4_096;
 
 /// The maximum total size of the events that cannot be queued yet, because this node is not yet confirmed as the owner
 /// of their agent.
-const RESERVED_BYTES_MAX: usize = 8 * 1024 * 1024;
+const RESERVED_BYTES_MAX: usize = BYTES_MAX / 2;
 
 /// The overhead of an event, in addition to its payload.
 const EVENT_OVERHEAD_BYTES: usize = 256;
@@ -59,6 +63,8 @@ struct QueueState {
     bytes: usize,
     /// The queue length at which the writer is woken.
     wake_at_len: usize,
+    /// Whether an event was dropped since the writer fell behind.
+    has_overflowed: bool,
     is_closed: bool,
 }
 
@@ -92,7 +98,8 @@ impl HistoryQueue {
         let mut state = shared.state.lock();
         let drop_reason = if state.is_closed {
             DropReason::Stopped
-        } else if state.events.len() >= EVENTS_MAX || state.bytes + bytes > BYTES_MAX {
+        } else if state.bytes + bytes > BYTES_MAX {
+            state.has_overflowed = true;
             DropReason::QueueFull
         } else {
             state.bytes += bytes;
@@ -173,14 +180,26 @@ impl HistoryQueue {
         let count = state.events.len().min(max);
         let batch: Vec<_> = state.events.drain(..count).collect();
         state.bytes -= batch.iter().map(|pending| memory_size(&pending.event)).sum::<usize>();
+        state.has_overflowed &= state.bytes >= BEHIND_BYTES;
+        if state.events.is_empty() {
+            state.events.shrink_to(IDLE_CAPACITY);
+        }
         batch
     }
 
-    /// Returns whether the queue has reached half of one of its limits.
-    pub(super) fn is_half_full(&self) -> bool {
-        let Some(shared) = &self.0 else { return false };
-        let state = shared.state.lock();
-        state.events.len() >= EVENTS_MAX / 2 || state.bytes >= BYTES_MAX / 2
+    /// Returns whether events arrive faster than they are written.
+    pub(super) fn is_behind(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| shared.state.lock().bytes >= BEHIND_BYTES)
+    }
+
+    /// Returns whether the node should admit new agents more slowly, so that no event is dropped.
+    ///
+    /// If events are dropped all the same, a flood or a failed disk is the cause, and new agents need not wait.
+    pub fn needs_relief(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| {
+            let state = shared.state.lock();
+            state.bytes >= BEHIND_BYTES && !state.has_overflowed
+        })
     }
 
     /// Returns the number of queued events.
@@ -220,20 +239,36 @@ mod tests {
         let queue = HistoryQueue::new();
         let recorder = PrometheusBuilder::new().build_recorder();
         let metrics_handle = recorder.handle();
+        let large = pending(BYTES_MAX / 64 - EVENT_OVERHEAD_BYTES);
         metrics::with_local_recorder(&recorder, || {
-            for _ in 0..EVENTS_MAX + 10 {
-                queue.push(pending(10));
+            for _ in 0..64 + 10 {
+                queue.push(large.clone());
             }
         });
         let dropped = "ampora_history_dropped_total{reason=\"queue_full\"} 10\n";
         assert!(metrics_handle.render().contains(dropped));
-        assert_eq!(queue.take(EVENTS_MAX + 10).len(), EVENTS_MAX);
+        assert_eq!(queue.take(usize::MAX).len(), 64);
         for _ in 0..10 {
             queue.push(pending(BYTES_MAX / 4));
         }
         assert_eq!(queue.take(usize::MAX).len(), 3);
         queue.push(pending(1));
         assert_eq!(queue.take(usize::MAX).len(), 1);
+    }
+
+    #[test]
+    fn a_long_queue_asks_for_relief_until_it_overflows() {
+        let (queue, large) = (HistoryQueue::new(), pending(BEHIND_BYTES));
+        queue.push(pending(1));
+        assert!(!queue.needs_relief());
+        for _ in 0..2 {
+            queue.push(large.clone());
+            assert!(queue.needs_relief());
+            (0..BYTES_MAX / BEHIND_BYTES).for_each(|_| queue.push(large.clone()));
+            queue.take(2);
+            assert!(queue.is_behind() && !queue.needs_relief());
+            queue.take(usize::MAX);
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ const TRIM_PERIOD_MS: u64 = 2_000;
 /// The maximum number of trim steps before the writer returns to new events.
 const TRIM_STEPS_MAX: u32 = 64;
 
-/// The number of trim steps after which the writer returns to a queue that is half full. A step may copy a whole
+/// The number of trim steps after which the writer returns to a long queue. A step may copy a whole
 /// segment, so a long trim would let the queue overflow. A few steps per append still free more than the append adds.
 const TRIM_STEPS_WHEN_BUSY: u32 = 4;
 
@@ -217,7 +217,7 @@ impl HistoryWriter {
                     DropReason::Collapsed.count(trimmed.collapsed);
                     DropReason::SpoolFull.count(trimmed.dropped);
                     DropReason::Damaged.count(trimmed.damaged);
-                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_half_full()) {
+                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_behind()) {
                         break;
                     }
                 }

@@ -36,7 +36,7 @@ pub struct ClientInfo {
 
 impl ClientInfo {
     /// Returns the party that is charged for the client's use of shared limits.
-    pub(super) fn consumer(&self) -> Consumer {
+    pub fn consumer(&self) -> Consumer {
         Consumer::of(self.principal.as_ref().map(Principal::account), Some(self.client))
     }
 }
@@ -204,6 +204,11 @@ pub trait AgentHandler: Send + Sync + 'static {
 
     /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;
+
+    /// Waits until a new WebSocket may be accepted. Returns `false` if the client has to try again later.
+    fn admit_socket(&self, _client: &ClientInfo) -> impl Future<Output = bool> + Send {
+        std::future::ready(true)
+    }
 
     /// Creates the state for an accepted WebSocket.
     fn connect(&self, client: ClientInfo) -> Self::Connection;

@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 
 use super::admission::Overloaded;
 use super::exchange::{AgentHandler, ClientInfo};
-use super::listener::HttpConnection;
+use super::listener::{AdmissionPermit, HttpConnection};
 use super::{handshake, issuance, otlp, poll, reply, socket};
 
 /// A header that only browsers send.
@@ -88,13 +88,7 @@ pub(super) async fn respond<A: AgentHandler>(
         return handle_poll(connection, info, request).await;
     }
     if handshake::is_upgrade(headers) {
-        return match handshake::accept(&request) {
-            Ok(response) => {
-                socket::open(connection, permit, info, request);
-                response
-            }
-            Err(error) => error.into_response(),
-        };
+        return upgrade(connection, permit, info, request).await;
     }
     match *request.method() {
         Method::POST => {
@@ -103,6 +97,25 @@ pub(super) async fn respond<A: AgentHandler>(
         Method::GET => reply::upgrade_required(),
         _ => reply::wrong_method(),
     }
+}
+
+/// Opens a WebSocket once the handler admits it.
+async fn upgrade<A: AgentHandler>(
+    connection: &Arc<HttpConnection<A>>,
+    permit: Arc<AdmissionPermit<A>>,
+    info: ClientInfo,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let response = match handshake::accept(&request) {
+        Ok(response) => response,
+        Err(error) => return error.into_response(),
+    };
+    if !connection.shared.handler.admit_socket(&info).await {
+        count_rejected(RejectReason::Overload);
+        return reply::overloaded(connection.shared.refuse().retry_after_seconds);
+    }
+    socket::open(connection, permit, info, request);
+    response
 }
 
 /// Reports a refused poll to the handler, so that the agent is not marked as stale while it waits to retry.

@@ -15,6 +15,11 @@ impl Session {
         self.drop_unassigned_pushes();
     }
 
+    /// Returns the hash of the desired configuration.
+    pub fn desired(&self) -> Option<[u8; 32]> {
+        self.offers.desired()
+    }
+
     /// Ends waiting pushes if no configuration is desired, because there is then nothing to offer.
     pub(super) fn drop_unassigned_pushes(&mut self) {
         if self.offers.desired().is_none()

@@ -14,6 +14,12 @@ use super::{Batcher, OpQueue};
 /// The number of queued session operations at which gateways wait. A few full batches keep the log busy.
 const BACKLOG_MAX: usize = 1024;
 
+/// The number of queued operations at which a gateway waits again before it has used up its turn.
+const BACKLOG_OVERRUN: usize = 2 * BACKLOG_MAX;
+
+/// The number of messages that a gateway may send in one turn. Their replies can then share a write.
+const MESSAGES_PER_TURN: u8 = 16;
+
 /// The number of queued operations from which a consumer's gateways wait. Below it, others have caused the congestion.
 const OWN_BACKLOG_MIN: usize = 16;
 
@@ -23,7 +29,12 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 impl Batcher {
     /// Returns whether the queue is too long.
     pub fn is_congested(&self) -> bool {
-        self.is_congested.load(Ordering::SeqCst)
+        self.backlog.load(Ordering::SeqCst) >= BACKLOG_MAX
+    }
+
+    /// Returns whether the queue is so long that the turns of gateways end early.
+    pub fn is_overrun(&self) -> bool {
+        self.backlog.load(Ordering::SeqCst) >= BACKLOG_OVERRUN
     }
 
     /// Returns whether the consumer's gateways should wait while the queue is congested.
@@ -34,19 +45,21 @@ impl Batcher {
     /// Updates [`Self::is_congested`], which sockets read without a lock. Returns the length of the queue.
     pub(super) fn update_congestion(&self, queue: &OpQueue) -> usize {
         let backlog = queue.session_ops.len();
-        self.is_congested.store(backlog >= BACKLOG_MAX, Ordering::SeqCst);
+        self.backlog.store(backlog, Ordering::SeqCst);
         backlog
     }
 
     /// Waits until the queue has room for the caller, but for at most five seconds. Returns at once if the queue is
     /// not congested.
-    pub async fn wait_for_room(&self) {
+    ///
+    /// Returns the number of messages that the caller may handle. That is one if the time has run out. Otherwise,
+    /// thousands of gateways would together pass more agents than the log takes, and the queue would only grow.
+    pub async fn wait_for_room(&self) -> u8 {
         let mut has_room = std::pin::pin!(self.has_room.notified());
         // Register first, so that the last batch cannot be taken unnoticed between the check and the wait.
         has_room.as_mut().enable();
-        if self.is_congested() {
-            drop(tokio::time::timeout(WAIT_MAX, has_room).await);
-        }
+        let is_overdue = self.is_congested() && tokio::time::timeout(WAIT_MAX, has_room).await.is_err();
+        if is_overdue { 1 } else { MESSAGES_PER_TURN }
     }
 
     /// Wakes one waiting gateway for each free place in the queue, after `taken` operations were taken from it. Wakes
@@ -158,6 +171,17 @@ mod tests {
             congest(&server.batches, [192, 0, 2, 1]);
             assert!(server.batches.is_congested() && !socket.may_wait());
         });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_gateway_that_has_waited_in_vain_passes_one_message() {
+        let batches = Batcher::default();
+        assert_eq!(batches.wait_for_room().await, MESSAGES_PER_TURN);
+        congest(&batches, CLIENT);
+        assert_eq!(batches.wait_for_room().await, 1);
+        assert!(!batches.is_overrun());
+        congest(&batches, CLIENT);
+        assert!(batches.is_overrun());
     }
 
     #[tokio::test]

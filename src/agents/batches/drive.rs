@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_TIME};
+use crate::admission;
 use crate::claims::request_full_states;
 use crate::server::AgentServer;
 
@@ -42,6 +43,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     // Stays empty unless `Mutant::ReportsOutOfOrder` is active.
     let mut withheld = Vec::new();
     loop {
+        stop.run_until_cancelled(admission::delay_claims(&server)).await;
         let is_stopping = stop.is_cancelled();
         let now = if is_stopping { SHUTDOWN_TIME } else { server.clock.boot_time() };
         let batch = batches.next_batch(now, !server.consensus.is_store_behind());

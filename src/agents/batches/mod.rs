@@ -12,7 +12,7 @@ mod session_ops;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
@@ -63,7 +63,8 @@ pub struct Batcher {
     wake: Notify,
     /// Wakes the gateways that wait for the queue to shrink.
     has_room: Notify,
-    is_congested: AtomicBool,
+    /// The number of queued session operations, for readers that take no lock.
+    backlog: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -228,6 +229,16 @@ impl Batcher {
         queue.reports.add(uid, consumer, update, record, now);
         drop(queue);
         self.wake.notify_one();
+    }
+
+    /// Adapts the rate limit of reports to the number of agents that this node serves.
+    pub(super) fn set_agent_count(&self, agents: usize) {
+        self.queue.lock().limiter.set_agent_count(agents);
+    }
+
+    /// Returns whether a claim is queued or in flight.
+    pub(super) fn has_claims(&self) -> bool {
+        self.queue.lock().reports.has_holds()
     }
 
     /// Returns the number of queued session operations.

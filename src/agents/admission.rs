@@ -1,0 +1,98 @@
+//! Admits new agents only as fast as the log takes their claims, and history records their first reports.
+//!
+//! While history is behind, claims wait. While claims queue up, so do gateways (see [`super::batches`]) and new
+//! WebSockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
+
+use std::time::Duration;
+
+use ampora_base::net::limits::Consumer;
+
+use super::server::AgentServer;
+
+/// The time between two checks for room.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The longest delay of one batch of claims.
+const CLAIM_DELAY_MAX: Duration = Duration::from_millis(200);
+
+/// The longest wait of the first WebSocket in the line, so that the line always moves.
+const TURN_MAX: Duration = Duration::from_millis(5);
+
+/// The longest wait of a WebSocket. It is then refused, and told when to try again.
+const LINE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The line in which new WebSockets wait. They leave it one by one, so that each feels the effect of earlier ones.
+#[derive(Debug, Default)]
+pub(crate) struct SocketLine(tokio::sync::Mutex<()>);
+
+impl SocketLine {
+    /// Returns `true` at once if there is room. Otherwise, waits for a turn, and returns whether it came in time.
+    async fn pass(&self, is_full: impl Fn() -> bool) -> bool {
+        let turn = async {
+            let _first = self.0.lock().await;
+            wait_for_room(TURN_MAX, &is_full).await;
+        };
+        !is_full() || tokio::time::timeout(LINE_WAIT_MAX, turn).await.is_ok()
+    }
+}
+
+/// Waits until the node can record the agent of a new WebSocket. Returns `false` if that takes too long.
+pub(super) async fn admit_socket(server: &AgentServer, consumer: &Consumer) -> bool {
+    // Without a lease, the log may be unavailable for a long time.
+    let is_log_behind = || server.batches.is_congested() && server.batches.has_backlog(consumer) && server.may_act();
+    server.socket_line.pass(|| server.history.needs_relief() || is_log_behind()).await
+}
+
+/// Delays the next batch if it has claims, and history is behind.
+pub(super) async fn delay_claims(server: &AgentServer) {
+    if server.history.needs_relief() && server.batches.has_claims() {
+        wait_for_room(CLAIM_DELAY_MAX, || server.history.needs_relief()).await;
+    }
+}
+
+/// Waits for at least [`CHECK_INTERVAL`], and at most for `limit`.
+async fn wait_for_room(limit: Duration, is_full: impl Fn() -> bool) {
+    let room = async {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if !is_full() {
+                return;
+            }
+        }
+    };
+    drop(tokio::time::timeout(limit, room).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_node_admits_some_sockets_and_refuses_the_rest() {
+        let line = SocketLine::default();
+        assert_eq!(line.pass(|| false).now_or_never(), Some(true));
+        let verdicts = join_all((0..3_000).map(|_| line.pass(|| true))).await;
+        let admitted = verdicts.iter().filter(|is_admitted| **is_admitted).count();
+        assert!((1_500..=2_001).contains(&admitted), "{admitted}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_sockets_do_not_all_enter_at_once() {
+        let (line, is_full, admitted) = (SocketLine::default(), Cell::new(true), Cell::new(0));
+        let sockets = join_all((0..100).map(|_| async {
+            assert!(line.pass(|| is_full.get()).await);
+            admitted.set(admitted.get() + 1);
+        }));
+        tokio::join!(biased; sockets, async {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            is_full.set(false);
+            tokio::time::sleep(10 * CHECK_INTERVAL).await;
+            assert!((1..=20).contains(&admitted.get()), "{admitted:?}");
+        });
+    }
+}
