@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 /// The time limit for measuring one member.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Limits concurrent measurements, each of which scans the fleet.
+/// Limits concurrent measurements, each of which visits all agents.
 static MEASUREMENT_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The time limit for querying Postgres.
@@ -97,12 +97,10 @@ impl UsageMeter {
         Some(NodeUsage { wall_time: self.server.clock.wall_time(), readings })
     }
 
-    /// Takes the local readings. Blocks, because it scans the fleet and reads files.
+    /// Takes the local readings. Blocks, because it visits all agents and reads files.
     fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
         let (config, server) = (&self.config, &self.server);
         let (fleet, status) = (&server.consensus.view().fleet, server.consensus.status());
-        let sessions = fleet.agent_records(None).filter_map(|agent| fleet.valid_session(agent));
-        let session_count = sessions.filter(|session| session.node == status.node).count();
         let process = metrics_process::collector::collect();
         let memory_max = memory_limits(Path::new("/")).into_iter().chain(config.node.memory_limit_bytes).min();
         let disk = Disk::new(&config.node.data_dir, None).state().ok().map(|disk| {
@@ -113,7 +111,7 @@ impl UsageMeter {
         let entries_max = config.cluster.log.entries;
         // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
-            ("sessions", Some((session_count as u64, config.opamp.max_connections.into()))),
+            ("sessions", Some((server.registry.connection_count() as u64, config.opamp.max_connections.into()))),
             ("agents", Some((fleet.agents_len() as u64, config.agents.max.into()))),
             ("memory", process.resident_memory_bytes.zip(memory_max)),
             ("files", process.open_fds.zip(process.max_fds)),

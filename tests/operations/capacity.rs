@@ -33,6 +33,15 @@ fn sessions_and_agents_reach_their_limits() {
     assert_reaches(&mut cluster, &["sessions", "agents"], 1.0, |cluster| cluster[1].simulate_agents("--count 4"));
 }
 
+#[test]
+fn the_agents_of_a_gateway_count_as_one_session() {
+    let node = AMPORA.start(&["opamp.max_connections=4", "agents.max=8"]);
+    let _agents = node.simulate_agents("--count 8 --per-socket 8");
+    wait_for(&node, &SHOW_CAPACITY.call(), |body| {
+        ["agents", "sessions"].map(|name| capacity_item(body, name).used) == [Some(8), Some(1)]
+    });
+}
+
 mod nightly {
     use std::process::Command;
 

@@ -49,8 +49,7 @@ pub const DISPATCHES_MAX: usize = 10_000;
 /// How far [`DISPATCHES_MAX`] may be exceeded while a large finished dispatch is being removed over several entries.
 pub const DISPATCHES_SLACK: usize = 1_000;
 
-/// The maximum number of stored deliveries. This allows four dispatches to a fleet of 250 000 agents, and takes about
-/// 200 MB.
+/// The maximum number of stored deliveries. This allows one dispatch to a million agents, and takes about 200 MB.
 pub const DELIVERIES_MAX: usize = 1_000_000;
 
 /// The longest expiry time that a dispatch can have: 7 days.
@@ -214,9 +213,9 @@ pub const ENROLLMENT_TOKENS_MAX: usize = 10_000;
 /// The highest number of uses of an enrollment token.
 pub const TOKEN_USES_MAX: u32 = 1_000_000;
 
-/// The maximum number of enrollments, and of credentials. It allows four per agent in a fleet of 250 000, because
+/// The maximum number of enrollments, and of credentials. It allows four per agent in a fleet of a million, because
 /// the enrollments of removed agents are retained.
-pub const ENROLLMENTS_MAX: usize = 1_000_000;
+pub const ENROLLMENTS_MAX: usize = 4_000_000;
 
 /// The maximum number of enrollments that are retained for removed agents whose token has no use limit, and of
 /// credentials of removed agents.

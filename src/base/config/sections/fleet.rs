@@ -35,10 +35,10 @@ section! {
     AgentsSection {
         /// Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE
         /// and are counted.
-        max: u32 = 250_000 => whole("number", 1..=10_000_000);
+        max: u32 = 1_000_000 => whole("number", 1..=10_000_000);
         /// Maximum number of agents per enrollment token, so that one token cannot exhaust `agents.max`. Further agents
         /// replace disconnected ones, or receive UNAVAILABLE and are counted.
-        max_per_token: Option<u32> = Some(200_000) => whole("number", 1..=10_000_000).optional();
+        max_per_token: Option<u32> = Some(800_000) => whole("number", 1..=10_000_000).optional();
         /// Time after which a disconnected agent is removed; at most a day if it never had a configuration or a label.
         /// 0 disables removal.
         forget_after as forget_after_seconds: Option<Duration> => seconds(0..=AGENT_SECONDS_MAX)
