@@ -18,6 +18,7 @@ use anyhow::Context;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use url::Url;
 
 use super::process::Server;
 
@@ -28,9 +29,10 @@ pub(crate) const ACCEPT_RATE: u32 = 2_000;
 pub(crate) const WAIT: Wait = within(Duration::from_secs(120)).every(Duration::from_millis(200));
 
 /// The running nodes, by the slot that determines their address.
-#[derive(Default)]
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<u8, Server>,
+    /// The settings that all nodes share.
+    settings: Vec<String>,
 }
 
 /// Returns the IP address of a slot.
@@ -39,20 +41,29 @@ pub(crate) fn host(slot: u8) -> String {
 }
 
 /// Starts idle agents. They are spread evenly over the slots, and stay balanced when a node stops.
-pub(crate) async fn start_agents(agents: usize, slots: Range<u8>) -> anyhow::Result<SimulatedFleet> {
+pub(crate) async fn start_agents(agents: usize, per_socket: usize, slots: Range<u8>) -> anyhow::Result<SimulatedFleet> {
     // An agent whose node stops connects to the next URL. The list runs through the slots forwards and then backwards,
     // so that the agents of a stopped node are split between both of its neighbours.
     let order = slots.clone().chain([slots.start]).chain(slots.skip(1).rev());
     let urls = order.map(|slot| format!("ws://{}:4320/v1/opamp", host(slot)).parse());
+    start_idle_agents(urls.collect::<Result<_, _>>()?, agents, per_socket).await
+}
+
+/// Starts idle agents, whose sockets take the URLs in turn.
+pub(crate) async fn start_idle_agents(
+    urls: Vec<Url>,
+    agents: usize,
+    per_socket: usize,
+) -> anyhow::Result<SimulatedFleet> {
     let plan = SimulationPlan {
-        urls: urls.collect::<Result<_, _>>()?,
+        urls,
         seed: 1,
         agents,
         profile: Profile::Idle,
         heartbeat: Duration::from_secs(30),
         connects_per_second: ACCEPT_RATE / 2,
         resume: false,
-        per_socket: 1,
+        per_socket,
         effective_bytes: 300,
         in_flight: 1,
         labels: Vec::new(),
@@ -63,10 +74,17 @@ pub(crate) async fn start_agents(agents: usize, slots: Range<u8>) -> anyhow::Res
     Ok(runtime.spawn(SimulatedFleet::start(plan)).await??)
 }
 
+/// Assigns a configuration of 4 kB to all agents at once, in the group `all`.
+pub(crate) async fn assign_to_all(node: &Server) -> anyhow::Result<()> {
+    let yaml = format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440));
+    node.call_untyped(requests::create_version("load", &yaml).request).await?;
+    node.call_untyped(requests::put_group("all", &requests::assigning_at_once("load", "*")).request).await.map(drop)
+}
+
 impl Cluster {
     /// Starts a cluster of `size` voters. `size` must be odd.
-    pub(crate) async fn create(program: &Path, size: u8) -> anyhow::Result<Self> {
-        let mut cluster = Self::default();
+    pub(crate) async fn create(program: &Path, size: u8, settings: Vec<String>) -> anyhow::Result<Self> {
+        let mut cluster = Self { nodes: BTreeMap::new(), settings };
         cluster.start(0, program, tempfile::tempdir()?, None).await?;
         for slot in 1..size {
             cluster.join(slot, program).await?;
@@ -85,6 +103,7 @@ impl Cluster {
         let listeners = [("opamp", 4320), ("admin", 4321), ("peer", 4322)];
         let mut settings = listeners.map(|(name, port)| format!("{name}.listen={}:{port}", host(slot))).to_vec();
         settings.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
+        settings.extend(self.settings.iter().cloned());
         settings.extend(token.map(|token| format!("cluster.join={token}")));
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
         self.nodes.insert(slot, Server::with_program(program, home, None, &settings).await?);
@@ -104,7 +123,12 @@ impl Cluster {
 
     /// Calls the node in the lowest slot.
     pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
-        self.nodes.values().next().context("no node runs")?.call(call).await
+        self.first()?.call(call).await
+    }
+
+    /// Returns the node in the lowest slot.
+    pub(crate) fn first(&self) -> anyhow::Result<&Server> {
+        self.nodes.values().next().context("no node runs")
     }
 
     async fn wait_for<R: DeserializeOwned, Q>(
@@ -127,9 +151,7 @@ impl Cluster {
 
     /// Assigns a configuration of 4 kB to all agents at once, and waits until the API reports that all of them run it.
     pub(crate) async fn assign(&self, agents: usize) -> anyhow::Result<()> {
-        let yaml = format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440));
-        self.call(requests::create_version("load", &yaml)).await?;
-        self.call(requests::put_group("all", &requests::assigning_at_once("load", "*"))).await?;
+        assign_to_all(self.first()?).await?;
         self.wait_until_current(agents).await
     }
 

@@ -6,6 +6,7 @@ mod assign;
 mod cluster;
 mod credentials;
 mod events;
+mod failover;
 mod fleet;
 mod flood;
 mod flow;
@@ -14,9 +15,11 @@ mod idle;
 mod nodes;
 mod operator;
 mod parts;
+mod probe;
 mod process;
 mod returning;
 mod rolling;
+mod scale;
 mod storm;
 mod teams;
 mod throughput;
@@ -42,6 +45,11 @@ enum Benchmark {
     Throughput(throughput::Throughput),
     /// What do a cold start and one new configuration for all agents cost, and how long do they take?
     Assign(assign::Assign),
+    /// Measures one node with very many agents: a cold start, a rollout, queries, and a restart after a crash.
+    Scale(scale::Scale),
+    /// Kills the leader of three nodes during a rollout, adds a node, and restores a backup. Fails if the leader
+    /// changes at another time, or if the API stops answering.
+    Failover(failover::Failover),
     /// Compares the cost of a rollout of parts and labels with that of one plain file.
     Parts(parts::Parts),
     /// How long does it take to request the full state of all agents after the server was killed?
@@ -75,6 +83,8 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Idle(idle) => idle.run().await?,
         Benchmark::Throughput(throughput) => throughput.run().await?,
         Benchmark::Assign(assign) => assign.run().await?,
+        Benchmark::Scale(scale) => scale.run().await?,
+        Benchmark::Failover(failover) => failover.run().await?,
         Benchmark::Parts(parts) => parts.run().await?,
         Benchmark::Returning(returning) => returning.run().await?,
         Benchmark::Storm(storm) => storm.run().await?,

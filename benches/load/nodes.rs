@@ -41,8 +41,8 @@ impl ClusterSizes {
     }
 
     async fn measure(&self, size: u8) -> anyhow::Result<Value> {
-        let cluster = Cluster::create(&self.program, size).await?;
-        let fleet = start_agents(self.agents, 0..size).await?;
+        let cluster = Cluster::create(&self.program, size, Vec::new()).await?;
+        let fleet = start_agents(self.agents, 1, 0..size).await?;
         let connect = phase(&cluster, cluster.wait_until_healthy(self.agents)).await?;
         let idle = phase(&cluster, async {
             tokio::time::sleep(IDLE).await;

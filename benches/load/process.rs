@@ -6,13 +6,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_rest::client::Client;
 use ampora_rest::endpoint::{Call, Request};
 use ampora_rest::events::{EventsQuery, STREAM_EVENTS};
 use ampora_rest::probes::METRICS;
 use ampora_test_kit::{Node, Process, Program, Signal, TIMEOUT, client, memory_bytes, sample, within};
 use anyhow::Context;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 use tempfile::TempDir;
 use url::Url;
 
@@ -25,6 +27,9 @@ const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// Time limit for a server to become quiet.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Time limit for a node to start, which may include the download of a snapshot.
+const START_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// How long an idle HTTP connection stays in the pool. Must be shorter than a node's idle timeout of ten seconds.
 const POOL_IDLE: Duration = Duration::from_secs(5);
@@ -64,7 +69,7 @@ impl Server {
         settings: &[&str],
     ) -> anyhow::Result<Self> {
         let starting = pinned(program, core).spawn(home.path(), &[&["log.level=warn"], settings].concat());
-        let node = tokio::task::spawn_blocking(|| starting.ready()).await?;
+        let node = tokio::task::spawn_blocking(|| starting.ready_within(START_TIMEOUT)).await?;
         let client = client(&node.admin_url(), &node.token);
         Ok(Self {
             agents: node.opamp_url().parse()?,
@@ -77,9 +82,15 @@ impl Server {
     /// Kills the server and restarts it on the same OpAMP address. If `lose_data` is true, it starts with an empty
     /// directory.
     pub(crate) async fn kill_and_start(self, lose_data: bool) -> anyhow::Result<Self> {
-        self.process().kill();
         let listen = format!("opamp.listen={}", self.agents_address()?);
-        Self::with_home(if lose_data { tempfile::tempdir()? } else { self.home }, None, &[&listen]).await
+        let home = self.kill();
+        Self::with_home(if lose_data { tempfile::tempdir()? } else { home }, None, &[&listen]).await
+    }
+
+    /// Kills the process and returns its home.
+    pub(crate) fn kill(self) -> TempDir {
+        self.process().kill();
+        self.home
     }
 
     /// Returns the socket address to which agents connect.
@@ -206,6 +217,26 @@ impl Server {
     /// Makes a call once, without an idempotency key, so that its duration is that of one plain request.
     pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
         Ok(self.node_and_client()?.1.call_once(call, None).await?.body)
+    }
+
+    /// Like [`Self::call`], but returns the JSON of the response, whose fields may differ in another build.
+    pub(crate) async fn call_untyped(&self, request: Request) -> anyhow::Result<Value> {
+        self.call(Call::<Value>::from(request)).await
+    }
+
+    /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
+    pub(crate) async fn time_request(&self, turns: u16, request: impl Fn(u16) -> Request) -> anyhow::Result<[u64; 3]> {
+        let mut latencies_us = Vec::new();
+        for turn in 0..turns {
+            let (request, target) = (request(turn), request(turn).target());
+            let began = SystemClock.micros();
+            self.call(Call::<IgnoredAny>::from(request)).await.context(target)?;
+            latencies_us.push(SystemClock.micros().saturating_sub(began));
+        }
+        latencies_us.sort_unstable();
+        let percentile = |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
+        let micros = |percent| percentile(percent).copied().unwrap_or_default();
+        Ok([50, 95, 99].map(micros))
     }
 
     /// Opens an event stream.

@@ -41,8 +41,8 @@ pub(crate) struct Replace {
 
 impl Upgrade {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let mut cluster = Cluster::create(&self.old, 3).await?;
-        let fleet = start_agents(self.agents, 0..3).await?;
+        let mut cluster = Cluster::create(&self.old, 3, Vec::new()).await?;
+        let fleet = start_agents(self.agents, 1, 0..3).await?;
         let mut finalized = None;
         let mut result = run_under_load(&mut cluster, fleet, async |cluster, _| {
             // The first node is also downgraded once, which must be possible until the upgrade is finalized.
@@ -77,8 +77,8 @@ async fn refusal_message(old: &Path, home: &Path) -> anyhow::Result<String> {
 
 impl Replace {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let mut cluster = Cluster::create(&self.program, 3).await?;
-        let fleet = start_agents(self.agents, 0..4).await?;
+        let mut cluster = Cluster::create(&self.program, 3, Vec::new()).await?;
+        let fleet = start_agents(self.agents, 1, 0..4).await?;
         run_under_load(&mut cluster, fleet, async |cluster, members| {
             for (old, new) in [(0, 3), (1, 0), (2, 1)] {
                 cluster.join(new, &self.program).await?;

@@ -9,11 +9,12 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::api::read_node_info;
-use crate::{Api, Output, Process, Signal, eventually};
+use crate::{Api, Output, Process, Signal, TIMEOUT, eventually, within};
 
 /// Number of lines at the end of a node's log that a failed test prints.
 const LOG_LINES_MAX: usize = 200;
@@ -109,9 +110,14 @@ pub struct StartingNode {
 impl StartingNode {
     /// Waits until the node has published its addresses.
     pub fn ready(self) -> Node {
+        self.ready_within(TIMEOUT)
+    }
+
+    /// Like [`Self::ready`], with any time limit.
+    pub fn ready_within(self, limit: Duration) -> Node {
         let Self { process, program, home, settings } = self;
         let data_dir = home.join("data");
-        let info = eventually("the start of a node", || {
+        let info = within(limit).until("the start of a node", || {
             process.assert_running();
             // A killed node leaves its file behind.
             Some(read_node_info(&data_dir)).filter(|info| info["pid"] == process.pid()).ok_or_else(|| process.log())
