@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 ///
 /// # Errors
 /// Fails if the body cannot be decoded.
-pub fn files(body: Vec<u8>) -> io::Result<Vec<(String, wire::AgentConfigFile)>> {
-    let config = wire::EffectiveConfig::decode(Bytes::from(body)).map_err(io::Error::other)?;
+pub fn files(body: impl Into<Bytes>) -> io::Result<Vec<(String, wire::AgentConfigFile)>> {
+    let config = wire::EffectiveConfig::decode(body.into()).map_err(io::Error::other)?;
     let files = config.config_map.unwrap_or_default().config_map;
     Ok(files.into_iter().collect())
 }

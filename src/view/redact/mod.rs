@@ -18,6 +18,7 @@ mod formats;
 mod patterns;
 mod scope;
 mod syntaxes;
+mod template;
 #[cfg(test)]
 mod tests;
 mod yaml;
@@ -34,6 +35,7 @@ use self::certainty::Evidence;
 use self::classify::Sensitivity;
 use self::edit::{Edit, EditKind};
 pub use self::edit::{SecretMarkers, marker_numbers, replace_markers};
+pub use self::template::Template;
 
 /// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
@@ -87,9 +89,10 @@ pub fn with_markers(text: &str, markers: &mut SecretMarkers) -> String {
 }
 
 fn find_edits(text: &str) -> Vec<Edit> {
-    if let Some(secrets) = yaml::scan(text) {
-        return secrets.edits;
-    }
+    yaml::scan(text).map_or_else(|| find_unstructured_edits(text), |secrets| secrets.edits)
+}
+
+fn find_unstructured_edits(text: &str) -> Vec<Edit> {
     let mut candidates = Vec::new();
     patterns::find_in_lines(text, &mut candidates);
     patterns::find_by_shape(text, 0..text.len(), &mut candidates);

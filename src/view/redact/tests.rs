@@ -2,6 +2,7 @@
 
 mod certainty;
 mod formats;
+mod template;
 
 use proptest::prelude::*;
 use serde_json::json;

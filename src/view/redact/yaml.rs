@@ -1,8 +1,11 @@
 //! Finds secrets in a YAML document by its structure.
 //!
 //! The scanner reads parser events and tracks the enclosing maps and lists on a stack. A *leaf* is a scalar value.
+//!
+//! [`super::template`] relies on the ways in which the text of one leaf can affect others. A new way needs a rule
+//! there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
@@ -17,6 +20,10 @@ pub(super) struct YamlSecrets {
     pub(super) edits: Vec<Edit>,
     /// The byte offset of the first placeholder that stands in for a secret.
     pub(super) placeholder_offset: Option<usize>,
+    /// The plain and quoted leaves outside of flow style that have no tag, in order and with their quotes.
+    pub(super) simple_leaves: Vec<Span>,
+    /// The starts of the leaves that are redacted because of their place, whatever their text is unless it is harmless.
+    pub(super) secret_places: BTreeSet<usize>,
 }
 
 /// The position and style of a scalar.
@@ -31,6 +38,14 @@ struct ScalarSpan {
 }
 
 impl ScalarSpan {
+    fn is_block(&self) -> bool {
+        matches!(self.style, ScalarStyle::Literal | ScalarStyle::Folded)
+    }
+
+    fn is_simple(&self) -> bool {
+        !self.is_block() && !self.in_flow && self.tag.is_none()
+    }
+
     /// Returns the span without quotes.
     fn unquoted(&self) -> Span {
         match self.style {
@@ -97,6 +112,7 @@ struct SecretScanner {
     deferred: Vec<(Evidence, Range<usize>)>,
     edits: Vec<Edit>,
     placeholder_offset: Option<usize>,
+    secret_places: BTreeSet<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
     gap_start: usize,
 }
@@ -136,9 +152,11 @@ pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
         }
     }
     scanner.scan_comments(text, text.len());
+    let simple_leaves = scanner.leaves.iter().filter(|leaf| leaf.is_simple()).map(|leaf| leaf.span.clone()).collect();
     scanner.redact_deferred(text);
+    let SecretScanner { edits, placeholder_offset, secret_places, .. } = scanner;
     // Almost any text is valid YAML as a single scalar. Such text is redacted line by line instead.
-    is_structured.then_some(YamlSecrets { edits: scanner.edits, placeholder_offset: scanner.placeholder_offset })
+    is_structured.then_some(YamlSecrets { edits, placeholder_offset, simple_leaves, secret_places })
 }
 
 /// Removes the trailing whitespace of a block scalar from a span.
@@ -191,7 +209,7 @@ impl SecretScanner {
                 Some(parent) if !is_always_secret && parent.key.as_deref() == Some("key") => {
                     parent.keys.push((leaf, certainty));
                 }
-                Some(_) | None => self.redact(&leaf, certainty),
+                Some(_) | None => self.redact_place(&leaf, certainty),
             }
         }
         self.finish_node();
@@ -232,9 +250,13 @@ impl SecretScanner {
         }
     }
 
+    fn redact_place(&mut self, leaf: &ScalarSpan, certainty: Certainty) {
+        self.secret_places.insert(leaf.span.start);
+        self.redact(leaf, certainty);
+    }
+
     fn redact(&mut self, leaf: &ScalarSpan, certainty: Certainty) {
-        let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
-        let kind = if is_block { EditKind::Part } else { EditKind::Scalar };
+        let kind = if leaf.is_block() { EditKind::Part } else { EditKind::Scalar };
         self.edits.push(Edit { span: leaf.span.clone(), kind, certainty });
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = leaf.tag.clone() {
@@ -309,7 +331,7 @@ impl SecretScanner {
             self.deferred.extend(closed.values.into_iter().map(|leaves| (evidence, leaves)));
         }
         for (leaf, certainty) in closed.keys.iter().filter(|_| !closed.key_is_attribute_name) {
-            self.redact(leaf, *certainty);
+            self.redact_place(leaf, *certainty);
         }
         self.finish_node();
     }
@@ -340,7 +362,7 @@ impl SecretScanner {
                 for leaf in leaves.get(range.start.max(redacted_until)..range.end).unwrap_or_default() {
                     let value = &text[leaf.unquoted()];
                     if !classify::is_harmless(value) {
-                        self.redact(leaf, evidence.judge(value));
+                        self.redact_place(leaf, evidence.judge(value));
                     }
                 }
                 redacted_until = redacted_until.max(range.end);
@@ -360,7 +382,7 @@ impl SecretScanner {
 }
 
 /// Finds secrets in the text of one scalar, which starts at `offset` in the document.
-fn find_edits(text: &str, offset: usize, evidence_max: Evidence) -> Vec<Edit> {
+pub(super) fn find_edits(text: &str, offset: usize, evidence_max: Evidence) -> Vec<Edit> {
     let mut candidates = Vec::new();
     if text.contains('\n') {
         patterns::find_in_lines(text, &mut candidates);
