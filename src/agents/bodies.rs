@@ -4,6 +4,7 @@
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
 //! and the files of superseded bodies are deleted without waiting for a sweep.
 
+mod scope;
 mod tracker;
 
 use std::collections::BTreeMap;
@@ -14,12 +15,13 @@ use std::time::{Duration, SystemTime};
 
 use ampora_base::telemetry::names;
 use ampora_raft::ids::{BodyHash, InstanceUid};
-use ampora_storage::bodies::{Bodies, BodySweep};
+use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodySweep, CompactBody};
 use ampora_storage::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+pub use self::scope::BodyScope;
 use self::tracker::BodyTracker;
 pub use self::tracker::{BodyKind, BodyReporter};
 
@@ -58,6 +60,8 @@ struct BodyWriter {
     unchecked_bytes: Mutex<usize>,
     backlog: Mutex<Backlog>,
     tracker: Mutex<BodyTracker>,
+    /// The bases of effective configurations, by scope and [shape](scope::shape).
+    bases: Mutex<Bases<(BodyScope, u64)>>,
 }
 
 #[derive(Debug, Default)]
@@ -68,7 +72,7 @@ struct Backlog {
 
 #[derive(Clone, Debug)]
 struct UnwrittenBody {
-    bytes: Bytes,
+    content: CompactBody,
     /// Whether the tracker knows all the agents that reported the body.
     is_tracked: bool,
 }
@@ -90,6 +94,7 @@ impl ReportedBodies {
             unchecked_bytes: Mutex::default(),
             backlog: Mutex::default(),
             tracker: Mutex::default(),
+            bases: Mutex::default(),
         });
         let (jobs, receiver) = sync_channel(JOBS_MAX);
         let writer = inner.clone();
@@ -97,21 +102,31 @@ impl ReportedBodies {
         Ok(Self { inner, jobs })
     }
 
+    /// Expresses an effective configuration against a similar one of the same scope, if there is one. `hash` must be
+    /// its [`Bodies::hash`].
+    pub fn compact(&self, scope: BodyScope, hash: BodyHash, body: Bytes) -> CompactBody {
+        if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
+            return body.into();
+        }
+        let key = (scope, scope::shape(&body));
+        self.inner.bases.lock().compact(key, hash, &body)
+    }
+
     /// Stores a body under `hash`, which must be its [`Bodies::hash`]. Returns `false` if the agent exceeds its rate
     /// limit.
-    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &Bytes) -> bool {
+    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &CompactBody) -> bool {
         if reporter.is_new_agent {
             self.put_untracked(hash, body.clone());
             return true;
         }
         let mut tracker = self.inner.tracker.lock();
-        let replaced = tracker.add(reporter, (kind, hash), body.len());
+        let replaced = tracker.add(reporter, (kind, hash), body.whole_bytes());
         drop(tracker);
         let Some(replaced) = replaced else {
             count_dropped("rate");
             return false;
         };
-        self.write(hash, UnwrittenBody { bytes: body.clone(), is_tracked: true });
+        self.write(hash, UnwrittenBody { content: body.clone(), is_tracked: true });
         for hash in replaced {
             if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
                 run_inline(|| self.inner.remove(hash));
@@ -121,9 +136,9 @@ impl ReportedBodies {
     }
 
     /// Stores a body under `hash` without a rate limit. Only a sweep deletes it.
-    pub fn put_untracked(&self, hash: BodyHash, bytes: Bytes) {
+    pub fn put_untracked(&self, hash: BodyHash, content: CompactBody) {
         self.inner.tracker.lock().mark_shared(hash);
-        self.write(hash, UnwrittenBody { bytes, is_tracked: false });
+        self.write(hash, UnwrittenBody { content, is_tracked: false });
     }
 
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
@@ -144,15 +159,15 @@ impl ReportedBodies {
                 queued.is_tracked &= body.is_tracked;
                 return;
             }
-            if backlog.bytes + body.bytes.len() > BACKLOG_BYTES_MAX {
+            if backlog.bytes + body.content.own_bytes() > BACKLOG_BYTES_MAX {
                 drop(backlog);
                 run_inline(|| {
-                    let is_new = self.inner.write(hash, &body.bytes);
+                    let is_new = self.inner.write(hash, &body.content);
                     self.inner.update_tracker(hash, &body, is_new);
                 });
                 return;
             }
-            backlog.bytes += body.bytes.len();
+            backlog.bytes += body.content.own_bytes();
             backlog.bodies.insert(hash, body);
         }
         match self.jobs.try_send(BodyJob::Write(hash)) {
@@ -176,6 +191,7 @@ impl ReportedBodies {
         is_here: impl Fn(InstanceUid) -> bool,
     ) -> io::Result<BodySweep> {
         self.inner.tracker.lock().retain(is_here);
+        self.inner.bases.lock().clear();
         self.inner.files.sweep(bytes_max, older_than, keep)
     }
 
@@ -185,7 +201,7 @@ impl ReportedBodies {
     /// Fails when the file cannot be read or is damaged.
     pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
         if let Some(body) = self.inner.backlog.lock().bodies.get(&hash) {
-            return Ok(Some(body.bytes.to_vec()));
+            return Ok(Some(body.content.to_bytes().into()));
         }
         self.inner.files.get(hash)
     }
@@ -195,11 +211,11 @@ impl BodyWriter {
     fn write_from_backlog(&self, hash: BodyHash) {
         let body = self.backlog.lock().bodies.get(&hash).cloned();
         let Some(body) = body else { return };
-        let is_new = self.write(hash, &body.bytes);
+        let is_new = self.write(hash, &body.content);
         let mut backlog = self.backlog.lock();
         // Another agent may have reported the same body during the write.
         if let Some(body) = backlog.bodies.remove(&hash) {
-            backlog.bytes -= body.bytes.len();
+            backlog.bytes -= body.content.own_bytes();
             self.update_tracker(hash, &body, is_new);
         }
     }
@@ -215,8 +231,8 @@ impl BodyWriter {
 
     /// Writes a body and returns whether it is new. Drops it if disk space is low, because the remaining space is
     /// reserved for the log. A lost body can be requested from the agent again.
-    fn write(&self, hash: BodyHash, body: &[u8]) -> bool {
-        if !self.has_space_for(body.len()) {
+    fn write(&self, hash: BodyHash, body: &CompactBody) -> bool {
+        if !self.has_space_for(body.whole_bytes()) {
             count_dropped("disk");
             return false;
         }
@@ -292,7 +308,7 @@ mod tests {
 
     fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
         let hash = Bodies::hash(&body);
-        bodies.put(agent, kind, hash, &body).then_some(hash)
+        bodies.put(agent, kind, hash, &body.into()).then_some(hash)
     }
 
     /// Waits for the writer to finish and returns the sizes of all files.

@@ -15,13 +15,13 @@ use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
 };
-use ampora_storage::bodies::Bodies;
+use ampora_storage::bodies::{Bodies, CompactBody};
 use ampora_time::WallTime;
 use ampora_view::redact;
 use bytes::Bytes;
 use prost::Message;
 
-use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
+use super::bodies::{BodyKind, BodyReporter, BodyScope, ReportedBodies};
 use super::labels;
 
 /// The size to which a long text is shortened before redaction.
@@ -59,7 +59,7 @@ pub struct LargeParts {
 #[derive(Debug)]
 pub struct Body {
     /// The encoded message.
-    pub bytes: Bytes,
+    pub content: CompactBody,
     /// The hash under which it is stored.
     pub hash: BodyHash,
     is_stored: bool,
@@ -76,6 +76,13 @@ impl LargeParts {
     pub fn of_report(uid: InstanceUid, report: &Report) -> Self {
         let (health, effective) = (report.health.as_ref(), report.effective_config.as_ref());
         Self::new(uid, report.description.as_ref(), health, effective)
+    }
+
+    /// Lets the effective configuration share its bytes with similar ones, unless it does already.
+    pub fn compact(&mut self, bodies: &ReportedBodies, scope: impl FnOnce() -> BodyScope) {
+        if let Some(body) = self.effective.as_mut().filter(|body| !body.is_stored && body.content.base().is_none()) {
+            body.content = bodies.compact(scope(), body.hash, body.content.to_bytes());
+        }
     }
 
     fn new(
@@ -96,7 +103,7 @@ impl LargeParts {
 impl Body {
     fn of(message: &impl Message) -> Self {
         let bytes = Bytes::from(message.encode_to_vec());
-        Self { hash: Bodies::hash(&bytes), bytes, is_stored: false }
+        Self { hash: Bodies::hash(&bytes), content: bytes.into(), is_stored: false }
     }
 }
 
@@ -112,7 +119,7 @@ pub fn to_update(
     wall_time: WallTime,
 ) -> AgentUpdate {
     let put = |kind, body: &mut Body| {
-        body.is_stored = body.is_stored || bodies.put(reporter, kind, body.hash, &body.bytes);
+        body.is_stored = body.is_stored || bodies.put(reporter, kind, body.hash, &body.content);
         body.is_stored.then_some(body.hash)
     };
     let health = parts.health.as_mut().map(|(summary, body)| Health {

@@ -14,7 +14,8 @@ use ampora_raft::records::{Admission, AgentRecord, AgentUpdate};
 use super::agent::{Agent, ConnectionState};
 use super::convert::{self, LargeParts};
 use super::server::AgentServer;
-use super::{scrub, telemetry};
+use super::source::MessageSource;
+use super::{components, scrub, telemetry};
 
 /// Updates the desired configuration from the description in a message, before that description is committed. If the
 /// agent changes groups, the reply already carries the new offer (C-138).
@@ -89,6 +90,7 @@ pub fn update_session(server: &AgentServer, fleet: &Fleet, record: &AgentRecord,
 /// leaves the converted parts of the message in `parts`.
 pub fn first_report(
     server: &AgentServer,
+    source: &MessageSource,
     agent: &Agent,
     message: &wire::AgentToServer,
     parts: &mut Option<Box<LargeParts>>,
@@ -112,6 +114,8 @@ pub fn first_report(
     let has_room = view.fleet.agent_records_len() < server.proposer.agents_max as usize;
     reporter.is_new_agent = has_room && agent.with(|state| state.session.last_sequence().is_none());
     let parts = parts.insert(LargeParts::of_message(uid, message));
-    let update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_time);
+    parts.compact(&server.bodies, || server.body_scope(uid, source));
+    let mut update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_time);
+    components::share(server, source, uid, &mut update);
     Some(Box::new(update))
 }

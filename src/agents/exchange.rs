@@ -30,8 +30,8 @@ use super::outgoing::{self, EncodedMessage, acknowledgement, encode};
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{
-    connection_settings, convert, delivery, desired, homes, issuance, last_seen, recorder, scrub, shared_uid,
-    transitions,
+    components, connection_settings, convert, delivery, desired, homes, issuance, last_seen, recorder, scrub,
+    shared_uid, transitions,
 };
 
 /// The error for an agent whose credential is in use.
@@ -213,7 +213,7 @@ async fn prepare(
     }
     let is_poll = transport == Transport::Http;
     let message = &arrival.incoming.message;
-    let first_report = desired::first_report(server, agent, message, &mut arrival.parts);
+    let first_report = desired::first_report(server, source, agent, message, &mut arrival.parts);
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
             let reply = enrollment::overload_reply(server, source, uid, EnrollmentRefusal::AgentLimit.text());
@@ -308,7 +308,9 @@ fn record_report(
 ) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_time) = (server.body_reporter(agent.uid), server.clock.wall_time());
+    parts.compact(&server.bodies, || server.body_scope(agent.uid, source));
     let mut update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
+    components::share(server, source, agent.uid, &mut update);
     update.moves_home = homes::completes_move(server, agent.uid, &update);
     recorder::record_report(server, agent, report, &update, &parts);
     let (consensus, now) = (&server.consensus, server.clock.boot_time());
@@ -338,12 +340,7 @@ fn run_session(
         }
         reservation.is_some()
     };
-    let components_known = |hash: &[u8]| {
-        let view = server.consensus.view();
-        let record = view.fleet.agent_record(uid);
-        let record = record.filter(|record| record.components_hash.as_deref() == Some(hash));
-        record.and_then(|record| record.components).is_some_and(|list| server.bodies.retain(list))
-    };
+    let components_known = |hash: &[u8]| components::is_known(server, source, uid, hash);
     let mut context = MessageContext {
         now,
         connection: source.connection(),

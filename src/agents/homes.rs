@@ -17,6 +17,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
 
+use super::bodies::BodyScope;
 use super::claims;
 use super::server::AgentServer;
 
@@ -48,9 +49,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 /// Copies the bodies that this node lacks, or requests them from the agent. A home that does not answer is added to
 /// `unreachable`, so that it delays only one agent.
 async fn collect(server: &AgentServer, uid: InstanceUid, unreachable: &mut BTreeSet<NodeId>) {
-    let Some(record) = owned_record(server, uid) else {
+    let Some((record, agent)) = owned_record(server, uid).zip(server.registry.get(uid)) else {
         return;
     };
+    let consumer = agent.lock().consumer();
     let mut update = AgentUpdate::default();
     for hash in missing_bodies(server, &record, &update) {
         let fetched =
@@ -62,11 +64,13 @@ async fn collect(server: &AgentServer, uid: InstanceUid, unreachable: &mut BTree
             claims::request_full_states(server, BTreeSet::from([uid]));
             return;
         };
+        let scope = BodyScope { consumer: consumer.clone(), team: record.team().cloned() };
+        let is_effective = record.effective == Some(hash);
+        let body = if is_effective { server.bodies.compact(scope, hash, body) } else { body.into() };
         server.bodies.put_untracked(hash, body);
     }
     update.moves_home = completes_move(server, uid, &update);
-    if let Some(agent) = server.registry.get(uid).filter(|_| update.moves_home) {
-        let consumer = agent.lock().consumer();
+    if update.moves_home {
         server.batches.report(uid, consumer, update, &server.consensus, server.clock.boot_time());
     }
 }

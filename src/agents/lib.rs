@@ -20,6 +20,7 @@ pub mod budget;
 pub mod capacity;
 pub mod changes;
 pub mod claims;
+mod components;
 pub mod connection;
 mod connection_settings;
 pub mod convert;

@@ -7,7 +7,7 @@
 //! is called the baseline.
 //!
 //! Every event carries the fence of its session, a number that grows with each new owner. The fence is unknown while
-//! this node's claim of the agent is pending, so the newest report of each kind is held back. Held reports are recorded
+//! this node's claim of the agent is pending, so its reports are held back. Held reports are recorded
 //! after the start of the session, with their original times. If the agent disconnects first, they are dropped and the
 //! agent's full state is requested later.
 
@@ -15,6 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
 
 use ampora_base::telemetry::history::DropReason;
+use ampora_history::documents::ReportedConfig;
 use ampora_history::event::{AgentEvent, DisconnectReason};
 use ampora_history::queue::{EventReservation, PendingEvent};
 use ampora_proto::session::Report;
@@ -35,6 +36,9 @@ use super::server::AgentServer;
 
 /// The number of event kinds that come from reports.
 const REPORT_KINDS: usize = 5;
+
+/// The maximum number of held reports of one kind. A supervisor reports its health about six times while it starts.
+const HELD_PER_KIND_MAX: usize = 8;
 
 /// The hashes of an agent's last recorded reports.
 #[derive(Debug, Default)]
@@ -103,12 +107,15 @@ impl LastReported {
         last_held.map(|held| held.full).or_else(recorded) == Some(hashes.full)
     }
 
-    /// Holds a report until the fence of its session is known, replacing any held report of the same kind.
+    /// Holds a report until the fence of its session is known. If too many of its kind are held, it replaces the
+    /// oldest.
     fn hold(&mut self, report: HeldReport) {
         let held = self.held.get_or_insert_default();
-        let count_before = held.len();
-        held.retain(|earlier| earlier.hashes.kind != report.hashes.kind);
-        if held.len() < count_before {
+        let is_of_kind = |earlier: &HeldReport| earlier.hashes.kind == report.hashes.kind;
+        if held.iter().filter(|earlier| is_of_kind(earlier)).count() >= HELD_PER_KIND_MAX
+            && let Some(oldest) = held.iter().position(is_of_kind)
+        {
+            held.remove(oldest);
             DropReason::Superseded.count(1);
         }
         held.push(report);
@@ -217,7 +224,7 @@ pub(super) fn record_report(
                 hash(&(health.healthy, texts))
             });
             let hashes = ReportHashes::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
-            observe(hashes, &|| AgentEvent::Health(body.bytes.clone()));
+            observe(hashes, &|| AgentEvent::of_health(tree, body.content.to_bytes()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
             let full = hash(&(&status.last_remote_config_hash[..], status.status, &status.error_message));
@@ -231,9 +238,11 @@ pub(super) fn record_report(
         if let (Some(body), Some(hash)) = (&parts.effective, update.effective) {
             let full = self::hash(&hash);
             let hashes = ReportHashes::new(EventKind::EffectiveConfig, full, full);
-            observe(hashes, &|| AgentEvent::EffectiveConfig {
-                hash: view.fleet.meta().hash_key.effective_hash(hash),
-                body: body.bytes.clone(),
+            observe(hashes, &|| {
+                let keyed = |hash| view.fleet.meta().hash_key.effective_hash(hash);
+                let base_hash = body.content.base().map(|base| keyed(base.hash));
+                let config = ReportedConfig { hash: keyed(hash), base_hash, body: body.content.clone() };
+                AgentEvent::EffectiveConfig(Box::new(config))
             });
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {

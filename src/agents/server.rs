@@ -26,9 +26,10 @@ use super::admission::SocketLine;
 use super::agent::Agent;
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
-use super::bodies::{BodyReporter, ReportedBodies};
+use super::bodies::{BodyReporter, BodyScope, ReportedBodies};
 use super::capacity::Capacity;
 use super::changes::Changes;
+use super::components::KnownComponents;
 use super::connection_settings::heartbeat_seconds;
 use super::delivery::PendingMarks;
 use super::delivery::accepted::AcceptedDispatches;
@@ -39,6 +40,7 @@ use super::liveness::{LeaseRenewer, LocalLiveness};
 use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
 use super::sockets::OpenSockets;
+use super::source::MessageSource;
 use super::takeovers::Takeovers;
 use super::telemetry::Telemetry;
 
@@ -176,6 +178,8 @@ pub struct AgentServer {
     pub full_states: FullStateLimiter,
     /// Agents whose full state request was deferred.
     pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
+    /// The lists of components that agents need not send again.
+    pub(crate) known_components: KnownComponents,
     /// Agents that this node has claimed, and whose bodies it may lack.
     pub arrivals: Mutex<BTreeSet<InstanceUid>>,
     /// Events waiting to be written to history.
@@ -210,6 +214,7 @@ impl AgentServer {
             settings: parts.settings,
             changes: parts.changes,
             bodies: parts.bodies,
+            known_components: KnownComponents::default(),
             full_states: parts.full_states,
             history: parts.history,
             tasks: Default::default(),
@@ -249,6 +254,14 @@ impl AgentServer {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid);
         BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_time())
+    }
+
+    /// Returns the agents with which the sender of a message may share parts of its reports.
+    pub fn body_scope(&self, uid: InstanceUid, source: &MessageSource) -> BodyScope {
+        let view = self.consensus.view();
+        let granted = || view.fleet.team_of(source.principal.as_ref()?);
+        let team = view.fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
+        BodyScope { consumer: source.consumer(), team }
     }
 
     /// Returns the agent from the registry. A missing agent is added, with a session restored from its fleet record.

@@ -34,7 +34,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_time().as_ms());
         let task_server = server.clone();
         let sweep_task = server.tasks.spawn_blocking(move || {
-            let referenced = referenced_bodies(&view.fleet);
+            let mut referenced = referenced_bodies(&view.fleet);
+            referenced.extend(task_server.known_components.bodies());
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_served_here = |uid| task_server.registry.get(uid).is_some();
             let is_referenced = |hash| referenced.contains(&hash);

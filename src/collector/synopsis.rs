@@ -1,9 +1,14 @@
 //! Summarizes the files of a version, and the effective configuration of an agent, so that the two can be compared
 //! without reading them again.
 
+use std::cell::RefCell;
+use std::num::NonZeroUsize;
+
 use ampora_proto::config::Files;
 use ampora_proto::wire;
 use ampora_raft::records::{ConfigKind, PipelineSet, Synopsis};
+use lru::LruCache;
+use memchr::memmem;
 
 use crate::check::{self, SourceFile};
 use crate::tree::{self, YamlNode, YamlValue};
@@ -15,6 +20,17 @@ const PIPELINES_PATH: [&str; 2] = ["service", "pipelines"];
 const REPORTED_FILES_MAX: usize = 4;
 /// The maximum size of the part of a reported file that is parsed. Parsing delays the reply to the agent.
 const PARSED_BYTES_MAX: usize = 16 * 1024;
+/// The number of reports whose pipelines each thread remembers.
+const RECENT_REPORTS: NonZeroUsize = NonZeroUsize::new(64).expect("the limit should not be zero");
+
+/// A part of a reported file, and the keys under which it has its pipelines.
+type Excerpt = (String, &'static [&'static str]);
+
+thread_local! {
+    /// The pipelines of recent reports. The agents of a group have the same ones, even if their files differ.
+    static RECENT_PIPELINES: RefCell<LruCache<Vec<Excerpt>, Option<PipelineSet>>> =
+        RefCell::new(LruCache::new(RECENT_REPORTS));
+}
 
 /// Returns the synopsis of a version. Takes time in proportion to the size of the files.
 #[must_use]
@@ -53,10 +69,11 @@ pub fn reported_pipelines(effective: &wire::EffectiveConfig) -> Option<PipelineS
     if files.len() > REPORTED_FILES_MAX {
         return None;
     }
-    let mut set = None;
+    let mut excerpts = Vec::new();
     let texts = files.values().filter_map(|file| std::str::from_utf8(&file.body).ok());
-    for text in texts.filter(|text| text.contains("service")) {
-        if text.contains("service::") || text.contains("pipelines::") {
+    for text in texts.filter(|text| memmem::find(text.as_bytes(), b"service").is_some()) {
+        let mut separators = memmem::find_iter(text.as_bytes(), b"::");
+        if separators.any(|at| PIPELINES_PATH.iter().any(|key| text[..at].ends_with(key))) {
             // Such a key may set pipelines outside their block.
             return None;
         }
@@ -67,8 +84,19 @@ pub fn reported_pipelines(effective: &wire::EffectiveConfig) -> Option<PipelineS
         {
             (text, path) = (block, rest);
         }
-        let root = Some(text).filter(|text| text.len() <= PARSED_BYTES_MAX).and_then(|text| parse(text.as_bytes()))?;
-        if path == PIPELINES_PATH && root.get("service").is_none() {
+        excerpts.push((Some(text).filter(|text| text.len() <= PARSED_BYTES_MAX)?.to_owned(), path));
+    }
+    if excerpts.is_empty() {
+        return None;
+    }
+    RECENT_PIPELINES.with_borrow_mut(|recent| *recent.get_or_insert_ref(&excerpts, || pipelines_in(&excerpts)))
+}
+
+fn pipelines_in(excerpts: &[Excerpt]) -> Option<PipelineSet> {
+    let mut set = None;
+    for (text, path) in excerpts {
+        let root = parse(text.as_bytes())?;
+        if *path == PIPELINES_PATH && root.get("service").is_none() {
             continue;
         }
         let set = set.get_or_insert_default();
@@ -87,19 +115,25 @@ pub(crate) fn parse(body: &[u8]) -> Option<YamlNode> {
 
 /// Returns the lines below a key of the outermost map of `text`, if the key stands alone on its line.
 fn block_below<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    let mut end = 0;
-    let mut lines = text.split_inclusive('\n').filter_map(|line| {
+    let (outer_indent, ..) = lines_from(text, 0).next()?;
+    let start = memmem::find_iter(text.as_bytes(), &format!("{key}:")).find_map(|at| {
+        let before = text[..at].trim_end_matches(' ');
+        let starts_line = at - before.len() == outer_indent && (before.is_empty() || before.ends_with('\n'));
+        let (_, content, end) = starts_line.then(|| lines_from(text, before.len()).next())??;
+        (content.strip_suffix(':') == Some(key)).then_some(end)
+    })?;
+    let (_, _, end) = lines_from(text, start).take_while(|(indent, ..)| *indent > outer_indent).last()?;
+    text.get(start..end)
+}
+
+/// Returns the indentation, the content and the end of each line from an offset on, except for blanks and comments.
+fn lines_from(text: &str, mut end: usize) -> impl Iterator<Item = (usize, &str, usize)> {
+    text[end..].split_inclusive('\n').filter_map(move |line| {
         end += line.len();
         let content = line.trim_start_matches(' ');
         let is_blank = content.trim_end().is_empty() || content.starts_with('#');
         (!is_blank).then(|| (line.len() - content.len(), content.trim_end(), end))
-    });
-    let first = lines.next()?;
-    let is_key =
-        |(indent, content, _): &(usize, &str, usize)| *indent == first.0 && content.strip_suffix(':') == Some(key);
-    let (_, _, start) = Some(first).filter(is_key).or_else(|| lines.find(is_key))?;
-    let (_, _, end) = lines.take_while(|(indent, ..)| *indent > first.0).last()?;
-    text.get(start..end)
+    })
 }
 
 /// Adds the pipelines and exporters that are written out. Returns `false` if a reference may stand for more.

@@ -6,20 +6,22 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_proto::capabilities;
 use ampora_proto::excerpt::excerpt;
-use ampora_proto::wire;
+use ampora_proto::{attributes, capabilities, wire};
 use ampora_raft::ids::{BodyHash, NodeId};
 use ampora_raft::records::{ConfigStatus, Description, ReleaseReason, Transport};
-use ampora_storage::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind};
+use ampora_storage::history::event::{Document, EVENT_BYTES_MAX, Event, EventKind};
 use ampora_view::names::{status_name, transport_name};
 use ampora_view::redact;
 use ampora_view::reported;
 use bytes::Bytes;
+use prost::Message;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::documents::{Documents, ReportedConfig};
 use super::queue::PendingEvent;
+use super::startups;
 
 /// An event in the life of an agent. Bodies are encoded protobuf, shared with the body store.
 #[derive(Clone, Debug)]
@@ -33,6 +35,15 @@ pub enum AgentEvent {
     Disconnected(DisconnectReason),
     /// The agent reported its health, as an encoded `ComponentHealth` message.
     Health(Bytes),
+    /// Like [`Self::Health`], for a report that only says that the collector is stopping, stopped or starting.
+    Starting(Bytes),
+    /// The agent became healthy after [`Self::Starting`].
+    Started {
+        /// The encoded `ComponentHealth` message.
+        health: Bytes,
+        /// The time since the first report of the startup.
+        startup_ms: u64,
+    },
     /// The agent's description or capabilities changed.
     Description {
         /// The description as stored in the fleet.
@@ -49,13 +60,8 @@ pub enum AgentEvent {
         /// The complete error message.
         error: Box<str>,
     },
-    /// The agent reported the configuration that it runs, as an encoded `EffectiveConfig` message.
-    EffectiveConfig {
-        /// The keyed hash of the body, as responses show it.
-        hash: BodyHash,
-        /// The body.
-        body: Bytes,
-    },
+    /// The agent reported the configuration that it runs.
+    EffectiveConfig(Box<ReportedConfig>),
     /// The agent reported its packages, as an encoded `PackageStatuses` message.
     Packages(Bytes),
 }
@@ -91,15 +97,20 @@ impl DisconnectReason {
 }
 
 impl AgentEvent {
+    /// Returns the event for a health report. `body` is the encoding of `tree`.
+    pub fn of_health(tree: &wire::ComponentHealth, body: Bytes) -> Self {
+        if startups::is_starting(tree) { Self::Starting(body) } else { Self::Health(body) }
+    }
+
     /// Returns the kind of the event.
     pub fn kind(&self) -> EventKind {
         match self {
             Self::Connected { .. } => EventKind::Connected,
             Self::Disconnected(_) => EventKind::Disconnected,
-            Self::Health(_) => EventKind::Health,
+            Self::Health(_) | Self::Starting(_) | Self::Started { .. } => EventKind::Health,
             Self::Description { .. } => EventKind::Description,
             Self::ConfigStatus { .. } => EventKind::ConfigStatus,
-            Self::EffectiveConfig { .. } => EventKind::EffectiveConfig,
+            Self::EffectiveConfig(_) => EventKind::EffectiveConfig,
             Self::Packages(_) => EventKind::Packages,
         }
     }
@@ -114,17 +125,21 @@ impl AgentEvent {
                 bytes.sum::<usize>() + description.name.len()
             }
             Self::ConfigStatus { hash, error, .. } => hash.len() + error.len(),
-            Self::Health(body) | Self::Packages(body) | Self::EffectiveConfig { body, .. } => body.len(),
+            Self::Health(body) | Self::Starting(body) | Self::Started { health: body, .. } | Self::Packages(body) => {
+                body.len()
+            }
+            Self::EffectiveConfig(config) => config.body.own_bytes(),
         }
     }
 }
 
-/// Converts a pending event into its stored form. An effective configuration is returned as a separate document, which
-/// is stored under its hash.
-///
-/// No document is built if its hash is in `stored_documents`. This saves work after a rollout, when many agents report
-/// the same configuration.
-pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) -> (Event, Option<Document>) {
+/// Converts a pending event into its stored form. The event of an effective configuration refers to a document, which
+/// is returned too, unless its hash is in `stored_documents`.
+pub fn to_stored(
+    pending: &PendingEvent,
+    documents: &mut Documents,
+    stored_documents: &BTreeSet<BodyHash>,
+) -> (Event, Option<Document>) {
     let (mut document, mut document_hash) = (None, None);
     let fence = pending.fence.0;
     let body = match &pending.event {
@@ -138,7 +153,8 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
             }
             serialize_within_limit(&value)
         }
-        AgentEvent::Health(body) => serialize_redacted(reported::health(body.to_vec()).ok()),
+        AgentEvent::Health(body) | AgentEvent::Starting(body) => serialize_health(body, None),
+        AgentEvent::Started { health, startup_ms } => serialize_health(health, Some(*startup_ms)),
         AgentEvent::Description { description, capabilities } => {
             serialize_within_limit(&DescriptionJson::new(description, *capabilities))
         }
@@ -147,20 +163,10 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
             hash: hex::encode(hash),
             status: status_name(*status).as_str(),
         }),
-        AgentEvent::EffectiveConfig { hash, body } => {
-            let files = reported::files(body.to_vec()).ok();
-            let is_stored = stored_documents.contains(hash);
-            // An oversized body is slow to redact and would almost certainly still be too large afterwards.
-            if !is_stored && body.len() <= DOCUMENT_BYTES_MAX {
-                document = files.as_ref().and_then(|files| build_document(*hash, files));
-            }
-            document_hash = (is_stored || document.is_some()).then_some(*hash);
-            let files = files.iter().flatten();
-            serialize_within_limit(&EffectiveConfigJson {
-                document: document_hash.is_none().then_some("too_large"),
-                files: files.map(FileNameJson::new).collect(),
-                hash: hash.to_string(),
-            })
+        AgentEvent::EffectiveConfig(config) => {
+            let stored = documents.store(config, stored_documents);
+            (document, document_hash) = (stored.document, stored.document_hash);
+            serialize_within_limit(&stored.json)
         }
         AgentEvent::Packages(body) => serialize_redacted(reported::packages(body.to_vec()).ok()),
     };
@@ -174,9 +180,6 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
     };
     (event, document)
 }
-
-/// A file of an effective configuration, with its name.
-type NamedFile = (String, wire::AgentConfigFile);
 
 #[derive(Serialize)]
 struct ConnectedJson {
@@ -218,51 +221,26 @@ impl<'a> DescriptionJson<'a> {
     }
 }
 
-#[derive(Serialize)]
-struct EffectiveConfigJson<'a> {
-    /// The reason why the event has no document.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    document: Option<&'static str>,
-    files: Vec<FileNameJson<'a>>,
-    hash: String,
+/// Redacts and serializes a health report. One that could not be decoded becomes an empty object.
+fn serialize_health(body: &Bytes, startup_ms: Option<u64>) -> String {
+    serialize_redacted(wire::ComponentHealth::decode(body.clone()).ok().map(|mut tree| {
+        drop_unremarkable(&mut tree);
+        let mut value = attributes::health_json(&tree);
+        if let Some(startup_ms) = startup_ms {
+            value["startup_ms"] = startup_ms.into();
+        }
+        value
+    }))
 }
 
-#[derive(Serialize)]
-struct FileNameJson<'a> {
-    content_type: Cow<'a, str>,
-    name: Cow<'a, str>,
-}
-
-impl<'a> FileNameJson<'a> {
-    fn new((name, file): &'a NamedFile) -> Self {
-        Self { content_type: redact::text(&file.content_type), name: redact::text(name) }
-    }
-}
-
-#[derive(Serialize)]
-struct DocumentJson<'a> {
-    files: Vec<FileJson<'a>>,
-    hash: String,
-    redacted: bool,
-}
-
-#[derive(Serialize)]
-struct FileJson<'a> {
-    body: String,
-    content_type: Cow<'a, str>,
-    name: Cow<'a, str>,
-}
-
-/// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
-fn build_document(hash: BodyHash, files: &[NamedFile]) -> Option<Document> {
-    let files = files.iter().map(|(name, file)| FileJson {
-        body: redact::body(&file.body),
-        content_type: redact::text(&file.content_type),
-        name: redact::text(name),
+/// Removes the healthy components that say no more than their parent. The decoder limits the depth of the recursion.
+fn drop_unremarkable(tree: &mut wire::ComponentHealth) {
+    tree.component_health_map.retain(|_, component| {
+        drop_unremarkable(component);
+        let is_like_parent = component.healthy && tree.healthy && component.status == tree.status;
+        let has_details = !component.last_error.is_empty() || !component.attributes.is_empty();
+        !is_like_parent || has_details || !component.component_health_map.is_empty()
     });
-    let document = DocumentJson { files: files.collect(), hash: hash.to_string(), redacted: true };
-    let serialized = serde_json::to_string(&document).ok()?;
-    (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document { hash, body: serialized.into() })
 }
 
 /// Redacts and serializes a report. One that could not be decoded becomes an empty object.

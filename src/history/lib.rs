@@ -4,8 +4,10 @@
 //! ([`event`]) and appends them to the spool, a set of files on the node's disk. If [`mod@postgres`] is configured, the
 //! spool is exported to it. The [`reader`] answers queries by combining the spools of all nodes with Postgres.
 
+pub mod documents;
 pub mod event;
 pub mod postgres;
 pub mod queue;
 pub mod reader;
+mod startups;
 pub mod writer;

@@ -11,12 +11,14 @@ use ampora_base::telemetry::names;
 use ampora_cluster::peer::Peers;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, PartialPage, Query};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::read;
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
+use super::documents::ConfigJson;
 use super::postgres::PostgresHandle;
 
 /// A page of an agent's history.
@@ -58,6 +60,9 @@ const PEER_TIMEOUT_WITH_POSTGRES: Duration = Duration::from_millis(300);
 
 /// The timeout for Postgres.
 const POSTGRES_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The number of an agent's newest effective configurations that are searched for one. Its record lags only seconds.
+const RECENT_CONFIGS: u16 = 32;
 
 /// Reads history from all places that store it.
 #[derive(Debug)]
@@ -136,8 +141,21 @@ impl HistoryReader {
         Ok(HistorySlice { page: PartialPage::merge(parts, limit), complete })
     }
 
+    /// Reads a recent effective configuration of an agent by its keyed hash, as redacted JSON.
+    pub async fn effective_config(&self, agent: InstanceUid, hash: BodyHash) -> Option<String> {
+        if let Some(document) = self.document(hash).await {
+            return Some(document);
+        }
+        let kinds = vec![EventKind::EffectiveConfig];
+        let query = Query { agent, since: None, until: None, kinds, below: None, limit: RECENT_CONFIGS };
+        let items = self.page(query).await.ok()?.page.items;
+        let mut events = items.iter().filter_map(|item| serde_json::from_str::<ConfigJson>(&item.body).ok());
+        let (base, event) = events.find_map(|event| Some((event.base_of(hash)?, event)))?;
+        event.restore(&self.document(base).await?)
+    }
+
     /// Reads a document that events refer to, from the local spool or from Postgres.
-    pub async fn document(&self, hash: BodyHash) -> Option<String> {
+    async fn document(&self, hash: BodyHash) -> Option<String> {
         let spool = self.spool.clone();
         let local = tokio::task::spawn_blocking(move || spool.document(hash)).await;
         if let Ok(Ok(Some(document))) = local {

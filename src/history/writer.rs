@@ -16,8 +16,10 @@ use ampora_storage::history::event::{Document, Event};
 use ampora_time::{BootTime, Clock, WallTime};
 use tokio::sync::watch;
 
+use super::documents::Documents;
 use super::event;
 use super::queue::{HistoryQueue, PendingEvent};
+use super::startups::Startups;
 
 /// The maximum number of events per flush. After the first event, the writer waits up to [`BATCH_WAIT`] for more.
 const BATCH_EVENTS_MAX: usize = 1_000;
@@ -114,6 +116,8 @@ struct HistoryWriter {
     sink: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     flushed: watch::Sender<u64>,
+    documents: Documents,
+    startups: Startups,
     /// Wall time and boot time at startup. Trimming derives the time from them, so that a forward jump of the wall
     /// clock does not expire events.
     started_at: (WallTime, BootTime),
@@ -137,6 +141,8 @@ impl HistoryWriter {
             next_trim_at: clock.boot_time() + TRIM_PERIOD_MS,
             clock,
             flushed,
+            documents: Documents::default(),
+            startups: Startups::default(),
             unflushed_events: 0,
             has_appended: false,
             is_failure_logged: false,
@@ -148,7 +154,7 @@ impl HistoryWriter {
         self.trim();
         while self.queue.wait(Duration::from_millis(TRIM_PERIOD_MS)) {
             self.queue.wait_for_len(BATCH_EVENTS_MAX, BATCH_WAIT);
-            let events = self.queue.take(BATCH_EVENTS_MAX);
+            let events = self.startups.merge(self.queue.take(BATCH_EVENTS_MAX), self.clock.boot_time());
             if !events.is_empty() {
                 self.write(&events);
             }
@@ -158,13 +164,15 @@ impl HistoryWriter {
                 self.trim();
             }
         }
+        let waiting = self.startups.finish();
+        self.write(&waiting);
     }
 
     /// Appends and flushes events.
     fn write(&mut self, events: &[PendingEvent]) {
         let mut batch = AppendBatch::default();
         for pending in events {
-            batch.add(pending);
+            batch.add(pending, &mut self.documents);
             if batch.bytes >= BATCH_BYTES {
                 self.append(&std::mem::take(&mut batch));
             }
@@ -248,8 +256,8 @@ struct AppendBatch {
 }
 
 impl AppendBatch {
-    fn add(&mut self, pending: &PendingEvent) {
-        let (event, document) = event::to_stored(pending, &self.document_hashes);
+    fn add(&mut self, pending: &PendingEvent, documents: &mut Documents) {
+        let (event, document) = event::to_stored(pending, documents, &self.document_hashes);
         self.bytes += event.body.len();
         self.events.push(event);
         if let Some(document) = document

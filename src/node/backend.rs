@@ -323,8 +323,8 @@ impl Backend for NodeBackend {
         .boxed()
     }
 
-    fn history_document(&self, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
-        async move { self.reader().ok()?.document(hash).await }.boxed()
+    fn history_config(&self, agent: InstanceUid, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+        async move { self.reader().ok()?.effective_config(agent, hash).await }.boxed()
     }
 
     fn reported_json(&self, kind: ReportedKind, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Value>>> {

@@ -4,9 +4,9 @@
 //! Agents and operators must not be affected, the readiness report must contain the reason, and every event must be
 //! stored exactly once afterwards.
 
-use ampora_simulate::{Profile, SimulationPlan};
+use ampora_simulate::Profile;
 use ampora_test_kit::postgres::{Database, Listen, PASSWORD, Server, Version};
-use ampora_test_kit::{TIMEOUT, within};
+use ampora_test_kit::{Agent, TIMEOUT, within};
 
 use super::setup::{
     ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_of_kinds,
@@ -186,30 +186,32 @@ const SPOOL_BYTES: u64 = 16 << 20;
 /// Spool size per agent, which determines the limit in runs with many agents.
 const SPOOL_BYTES_PER_AGENT: u64 = 10_000;
 
-/// The number of agents whose configurations fill the smallest spool. Later, an agent adds only about 350 bytes a second.
-const OVERFLOW_AGENTS_MIN: usize = 500;
-
 /// A spool may exceed its limit by this much, because its size is only checked periodically.
 const OVERSHOOT_BYTES: u64 = 12 << 20;
 
-/// Size of the configuration that each agent reports when it connects.
-const EFFECTIVE_BYTES: usize = 32 * 1024;
+/// Size of the configurations that fill the spool. Each is a single line, so they share nothing.
+const EFFECTIVE_BYTES: usize = 512 * 1024;
 
 #[test]
 fn unavailable_until_the_spool_overflows() {
     let (server, database) = start_postgres(&[]);
     let tables = tables(&server, &database);
-    let agents = agent_count().max(OVERFLOW_AGENTS_MIN);
+    let agents = agent_count();
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let spool_setting = format!("history.spool_max_bytes={cap}");
     let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.tcp_url(&database.name)), &spool_setting]);
     wait_for_export(&cluster[1]);
     server.stop();
     wait_for_degraded(&cluster[1], &UNAVAILABLE);
-    let fleet = Fleet::start(SimulationPlan {
-        effective_bytes: EFFECTIVE_BYTES,
-        ..plan(&[&cluster[1]], agents, Profile::Chatty)
-    });
+    let fleet = Fleet::start(plan(&[&cluster[1]], agents, Profile::Chatty));
+    let connect_large = |number: u64| {
+        let mut agent = Agent::new("large");
+        agent.effective = Some(format!("# {number} {}", "#".repeat(EFFECTIVE_BYTES)));
+        agent.connect(cluster[1].opamp_addr);
+        agent.hello();
+        agent
+    };
+    let large: Vec<_> = (0..cap / EFFECTIVE_BYTES as u64).map(connect_large).collect();
     within(4 * TIMEOUT).until("the spool is full", || dropped(&cluster, 1, "collapsed") > 0.0);
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
     let bytes_max = (cap + OVERSHOOT_BYTES) as f64;
@@ -221,6 +223,8 @@ fn unavailable_until_the_spool_overflows() {
     server.start_again();
     wait_for_export(&cluster[1]);
     fleet.stop();
-    tables.wait_for_events("disconnected", agents as u64);
+    let disconnects = agents + large.len();
+    drop(large);
+    tables.wait_for_events("disconnected", disconnects as u64);
     tables.assert_counters_match(&cluster, 1);
 }

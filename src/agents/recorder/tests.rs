@@ -260,13 +260,13 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         }
         assert_eq!(take_kinds(server), []);
         server.batches.set_paused(false);
-        until(|| server.history.event_count() == 3).await;
+        until(|| server.history.event_count() == 4).await;
         let events = server.history.take(usize::MAX);
         let fence = nodes.session(agent.uid).unwrap().fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
-        assert_eq!(recorded, [Connected, Description, Health]);
+        assert_eq!(recorded, [Connected, Description, Health, Health]);
         // Later reports are compared with the newest one that arrived during the claim.
         agent.send(health("StatusRecoverableError", 2)).await;
         assert_eq!(take_kinds(server), []);

@@ -104,9 +104,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Fails if the stored body cannot be read.
     fn reported_files(&self, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>>;
 
-    /// Reads the redacted copy of an effective configuration from history. Returns `None` if no
+    /// Reads the redacted copy of an agent's effective configuration from history. Returns `None` if no
     /// reachable store has it.
-    fn history_document(&self, _hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+    fn history_config(&self, _agent: InstanceUid, _hash: BodyHash) -> BoxFuture<'_, Option<String>> {
         Box::pin(std::future::ready(None))
     }
 

@@ -121,8 +121,8 @@ impl Backend for TeamBackend {
         self.whole.reported_json(kind, body)
     }
 
-    fn history_document(&self, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
-        self.whole.history_document(hash)
+    fn history_config(&self, agent: InstanceUid, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+        self.whole.history_config(agent, hash)
     }
 
     fn dispatch_accepted(&self, dispatch: DispatchId) {

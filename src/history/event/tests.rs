@@ -3,18 +3,19 @@
 use ampora_proto::wire;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::Label;
+use ampora_storage::history::event::DOCUMENT_BYTES_MAX;
 use ampora_time::WallTime;
 use proptest::prelude::*;
-use prost::Message;
 
 use super::*;
 
 /// Returns the stored JSON of an event and of its document, and asserts the properties that all events share.
 fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     let pending = PendingEvent { at: WallTime::from_ms(7), agent: InstanceUid::from_u128(1), fence: Fence(3), event };
-    let (event, document) = to_stored(&pending, &BTreeSet::new());
+    let mut documents = Documents::default();
+    let (event, document) = to_stored(&pending, &mut documents, &BTreeSet::new());
     // A document whose hash is already known is not returned again.
-    let (second_event, second_document) = to_stored(&pending, &event.document.into_iter().collect());
+    let (second_event, second_document) = to_stored(&pending, &mut documents, &event.document.into_iter().collect());
     assert_eq!((&second_event, second_document), (&event, None));
     assert!(event.body.len() <= EVENT_BYTES_MAX, "{} bytes", event.body.len());
     assert_eq!((event.at, event.fence), (WallTime::from_ms(7), Fence(3)));
@@ -39,7 +40,15 @@ fn effective_config(files: &[(&str, &[u8])]) -> AgentEvent {
     let files = files.iter().map(|(name, body)| ((*name).to_owned(), file(body)));
     let body =
         encoded(&wire::EffectiveConfig { config_map: Some(wire::AgentConfigMap { config_map: files.collect() }) });
-    AgentEvent::EffectiveConfig { hash: BodyHash([0xab; 32]), body }
+    config_event(body)
+}
+
+fn config_event(body: Bytes) -> AgentEvent {
+    AgentEvent::EffectiveConfig(Box::new(ReportedConfig {
+        hash: BodyHash([0xab; 32]),
+        base_hash: None,
+        body: body.into(),
+    }))
 }
 
 #[test]
@@ -66,6 +75,23 @@ fn health_event_includes_times_and_components_and_is_redacted() {
     assert_eq!(body["components"]["pipeline:traces"]["status"], "StatusOK");
     assert!(!body.to_string().contains("hunter2"), "{body}");
     assert!(body.get("truncated").is_none());
+}
+
+#[test]
+fn health_event_leaves_out_the_components_that_are_as_healthy_as_their_parent() {
+    let node = |status: &str, components: &[(&str, &wire::ComponentHealth)]| wire::ComponentHealth {
+        healthy: true,
+        status: status.to_owned(),
+        component_health_map: components.iter().map(|(name, it)| ((*name).to_owned(), (*it).clone())).collect(),
+        ..Default::default()
+    };
+    let (fine, retrying) = (node("StatusOK", &[]), node("StatusRecoverableError", &[]));
+    let logs = node("StatusOK", &[("batch", &fine), ("otlp", &retrying)]);
+    let tree = node("StatusOK", &[("logs", &logs), ("traces", &node("StatusOK", &[("batch", &fine)]))]);
+    let (body, _) = event_json(AgentEvent::Started { health: encoded(&tree), startup_ms: 900 });
+    let names = |node: &Value| Vec::from_iter(node["components"].as_object().unwrap().keys().cloned());
+    assert_eq!([names(&body), names(&body["components"]["logs"])], [["logs"], ["otlp"]]);
+    assert_eq!(body["startup_ms"], 900);
 }
 
 /// A supervisor may send a megabyte of its collector's log, with the cause at the end.
@@ -215,7 +241,7 @@ fn any_event() -> impl Strategy<Value = AgentEvent> {
         any_tree().prop_map(|tree| AgentEvent::Health(encoded(&tree))),
         random_bytes().prop_map(AgentEvent::Health),
         random_bytes().prop_map(AgentEvent::Packages),
-        random_bytes().prop_map(|body| AgentEvent::EffectiveConfig { hash: BodyHash([1; 32]), body }),
+        random_bytes().prop_map(config_event),
         files.prop_map(|files| {
             let files: Vec<_> = files.iter().map(|(name, body)| (&**name, &**body)).collect();
             effective_config(&files)

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use super::*;
+use crate::documents::ReportedConfig;
 use crate::event::AgentEvent;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -211,7 +212,11 @@ fn shared_document_is_appended_once() {
     let (mut writer, _flush_watch) = HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
     let body = ampora_proto::wire::EffectiveConfig::default().encode_to_vec().into();
     writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(number, hash)| PendingEvent {
-        event: AgentEvent::EffectiveConfig { hash: BodyHash([hash; 32]), body: Bytes::clone(&body) },
+        event: AgentEvent::EffectiveConfig(Box::new(ReportedConfig {
+            hash: BodyHash([hash; 32]),
+            base_hash: None,
+            body: Bytes::clone(&body).into(),
+        })),
         ..pending(number)
     }));
     let references: Vec<_> = sink.appended.lock().iter().map(|event| event.document).collect();

@@ -1,11 +1,13 @@
 //! Stores the large reports of agents, called *bodies*, under their SHA-256.
 //!
-//! Small bodies share *packs*, and each large body is a file of its own. Writes are not flushed and a damaged body is
-//! treated as missing, because the agent can report a lost body again.
+//! Small bodies share *packs*, and so do bodies that differ from each other in a few lines. Any other body is a file of
+//! its own. Writes are not flushed and a damaged body is treated as missing, because the agent can report it again.
 
+mod bases;
 mod files;
 mod pack;
 mod packs;
+mod patch;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,11 +18,15 @@ use ampora_raft::ids::BodyHash;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
+pub use self::bases::{BASE_BYTES_MAX, BASE_BYTES_MIN, Base, Bases, CompactBody};
 use self::files::BodyFiles;
+use self::pack::Family;
 use self::packs::Packs;
+pub use self::patch::{ChangedLine, changed_lines};
 use crate::disk::{create_private_dir, remove_file};
 
-/// The size of the largest body that is stored in a pack. Creating a file costs more than writing this many bytes.
+/// The size of the largest body that is stored in a pack although no other resembles it. Creating a file costs more
+/// than writing this many bytes.
 const PACKED_BYTES_MAX: usize = 16 * 1024;
 
 /// The bodies of one node. Clones share them.
@@ -72,8 +78,16 @@ impl Bodies {
     ///
     /// # Errors
     /// Fails if the body cannot be written.
-    pub fn put_as(&self, hash: BodyHash, body: &[u8]) -> io::Result<bool> {
-        if body.len() <= PACKED_BYTES_MAX { self.packs.lock().put(hash, body) } else { self.files.put(hash, body) }
+    pub fn put_as(&self, hash: BodyHash, body: &CompactBody) -> io::Result<bool> {
+        if self.packs.lock().mark_recent(hash) {
+            return Ok(false);
+        }
+        let family = body.base().map(|base| base.hash).filter(|base| *base != hash).map(Family::Base);
+        let bytes = body.to_bytes();
+        if family.is_none() && bytes.len() > PACKED_BYTES_MAX {
+            return self.files.put(hash, &bytes);
+        }
+        self.packs.lock().put(hash, bytes, family)
     }
 
     /// Removes a body that [`Bodies::put_as`] reported as new. It is not an error if the body is not stored.

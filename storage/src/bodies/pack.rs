@@ -1,51 +1,90 @@
-//! The files of one *pack*, a sequence of small bodies that is only appended to.
+//! The files of one *pack*, a sequence of records that is only appended to.
 //!
 //! ```text
-//! 00000007.pack     the bodies, one after the other
-//! 00000007.index    for each body: [SHA-256][offset u32][length u16], big-endian
+//! 00000007.pack     the records, one after the other
+//! 00000007.index    for each record: [SHA-256][offset u32][length u32], big-endian
 //! ```
+//!
+//! A record is a whole body, unless the highest bit of its length is set. It then consists of the offset and the length
+//! of a whole body in the same pack, followed by a [patch](super::patch) against that body.
 //!
 //! Startup reads only the index files. A crash can leave either file shorter than the other, so a reader must compare
 //! each body with its hash.
 
+use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ampora_raft::ids::BodyHash;
+use bytes::Bytes;
 
-use super::remove_file;
+use super::{BASE_BYTES_MAX, patch, remove_file};
 
 /// The size of one entry of an index file.
-const ENTRY_BYTES: usize = 38;
+const ENTRY_BYTES: usize = 40;
+
+/// The bit of a length that marks a patch.
+const PATCH_BIT: u32 = 1 << 31;
 
 /// The number of a pack. Newer packs have higher numbers.
 pub(super) type PackNumber = u32;
 
 /// The location of a body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Location {
     pub(super) pack: PackNumber,
     offset: u32,
-    length: u16,
+    /// The size of the record, with [`PATCH_BIT`].
+    length: u32,
 }
 
 impl Location {
     /// Returns the space that the body and its index entry take on disk.
     pub(super) fn disk_bytes(self) -> u64 {
-        u64::from(self.length) + ENTRY_BYTES as u64
+        u64::from(self.length & !PATCH_BIT) + ENTRY_BYTES as u64
     }
 
-    /// Reads the body from the file of its pack. Returns `None` if the file is too short.
-    pub(super) fn read(self, bodies: &File) -> io::Result<Option<Vec<u8>>> {
-        let mut body = vec![0; self.length.into()];
-        match bodies.read_exact_at(&mut body, self.offset.into()) {
-            Ok(()) => Ok(Some(body)),
+    /// Reads the body from the file of its pack, with the location of its base if it is stored as a patch. Returns
+    /// `None` if the file is too short, or the record is visibly damaged.
+    pub(super) fn read(self, bodies: &File) -> io::Result<Option<(Vec<u8>, Option<Self>)>> {
+        let Some(record) = self.read_record(bodies)? else {
+            return Ok(None);
+        };
+        if self.length & PATCH_BIT == 0 {
+            return Ok(Some((record, None)));
+        }
+        let mut rest = &record[..];
+        let Some((offset, length)) = patch::take_number(&mut rest).zip(patch::take_number(&mut rest)) else {
+            return Ok(None);
+        };
+        let base = Self { offset, length, ..self };
+        let body = base.read_record(bodies)?.and_then(|base| patch::apply(&base, rest));
+        Ok(body.map(|body| (body, Some(base))))
+    }
+
+    fn read_record(self, bodies: &File) -> io::Result<Option<Vec<u8>>> {
+        let length = (self.length & !PATCH_BIT) as usize;
+        if length > BASE_BYTES_MAX {
+            return Ok(None);
+        }
+        let mut record = vec![0; length];
+        match bodies.read_exact_at(&mut record, self.offset.into()) {
+            Ok(()) => Ok(Some(record)),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
             Err(error) => Err(error),
         }
     }
+}
+
+/// Names bodies that probably differ from each other in only a few lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Family {
+    /// The bodies that have this base in memory.
+    Base(BodyHash),
+    /// The bodies that had this base in a pack that is being rewritten.
+    Rewritten(Location),
 }
 
 /// A pack to which bodies are appended.
@@ -56,6 +95,8 @@ pub(super) struct PackWriter {
     index: File,
     bodies_bytes: u32,
     index_bytes: u64,
+    /// The last whole body of each family. They take no more memory than the pack takes on disk.
+    bases: HashMap<Family, (Location, Bytes)>,
 }
 
 impl PackWriter {
@@ -69,6 +110,7 @@ impl PackWriter {
             index: options.open(index_path(dir, number))?,
             bodies_bytes: 0,
             index_bytes: 0,
+            bases: HashMap::new(),
         })
     }
 
@@ -77,16 +119,35 @@ impl PackWriter {
         u64::from(self.bodies_bytes) + self.index_bytes
     }
 
-    /// Appends a body. After an error, the next body overwrites whatever was written.
-    pub(super) fn append(&mut self, hash: BodyHash, body: &[u8]) -> io::Result<Location> {
+    /// Appends a body, as a patch if the pack has a similar body of its family. After an error, the next body
+    /// overwrites whatever was written.
+    pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
+        if let Some((base, bytes)) = family.and_then(|family| self.bases.get(&family))
+            && let Some(patch) = patch::between(bytes, &body)
+        {
+            let record = [&base.offset.to_be_bytes()[..], &base.length.to_be_bytes(), &patch].concat();
+            return self.append_record(hash, &record, PATCH_BIT);
+        }
+        let location = self.append_record(hash, &body, 0)?;
+        self.bases.extend(family.map(|family| (family, (location, body))));
+        Ok(location)
+    }
+
+    fn append_record(&mut self, hash: BodyHash, record: &[u8], patch_bit: u32) -> io::Result<Location> {
         let offset = self.bodies_bytes;
-        let length = u16::try_from(body.len()).map_err(io::Error::other)?;
+        let record_bytes = u32::try_from(record.len()).map_err(io::Error::other)?;
+        let length = record_bytes | patch_bit;
         let entry = [&hash.0[..], &offset.to_be_bytes(), &length.to_be_bytes()].concat();
-        self.bodies.write_all_at(body, offset.into())?;
+        self.bodies.write_all_at(record, offset.into())?;
         self.index.write_all_at(&entry, self.index_bytes)?;
-        self.bodies_bytes += u32::from(length);
+        self.bodies_bytes += record_bytes;
         self.index_bytes += ENTRY_BYTES as u64;
         Ok(Location { pack: self.number, offset, length })
+    }
+
+    /// Makes the next body of each family a whole one.
+    pub(super) fn forget_bases(&mut self) {
+        self.bases.clear();
     }
 
     /// Waits until both files, and their names in `dir`, are on the disk.
@@ -108,9 +169,9 @@ pub(super) fn number_of(path: &Path) -> Option<PackNumber> {
 pub(super) fn entries(dir: &Path, pack: PackNumber) -> io::Result<Vec<(BodyHash, Location)>> {
     let bytes = if_exists(std::fs::read(index_path(dir, pack)))?.unwrap_or_default();
     let (entries, _incomplete) = bytes.as_chunks::<ENTRY_BYTES>();
-    let entries = entries.iter().map(|&[hash @ .., a, b, c, d, e, f]| {
-        let location = Location { pack, offset: u32::from_be_bytes([a, b, c, d]), length: u16::from_be_bytes([e, f]) };
-        (BodyHash(hash), location)
+    let entries = entries.iter().map(|&[hash @ .., a, b, c, d, e, f, g, h]| {
+        let (offset, length) = (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
+        (BodyHash(hash), Location { pack, offset, length })
     });
     Ok(entries.collect())
 }

@@ -1,18 +1,22 @@
-//! Finds small bodies in their packs, and reclaims the space of removed ones.
+//! Finds bodies in their packs, and reclaims the space of removed ones.
 //!
 //! Removing a body only changes memory. Its space is reclaimed when its pack is *rewritten*: the remaining bodies are
 //! appended to the newest pack, and the old files are deleted. This happens once removed bodies take half of the pack,
 //! or else in a later sweep. After a restart, removed bodies that are still in a pack count as stored until a sweep
 //! removes them again.
+//!
+//! A removed body still serves as the base of patches in its pack. A rewrite chooses new bases among the remaining
+//! bodies, so no line of a removed body outlives its pack.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ampora_raft::ids::BodyHash;
+use bytes::Bytes;
 
-use super::pack::{self, Location, PackNumber, PackWriter};
-use super::{Bodies, BodySweep, log_damage};
+use super::pack::{self, Family, Location, PackNumber, PackWriter};
+use super::{BASE_BYTES_MIN, Bodies, BodySweep, log_damage};
 
 /// The size at which a pack is full. It bounds the time that rewriting one pack takes.
 pub(super) const PACK_BYTES: u64 = 4 * 1024 * 1024;
@@ -76,14 +80,18 @@ impl Packs {
         Ok(packs)
     }
 
+    /// Marks a body as recent. Returns whether it is stored.
+    pub(super) fn mark_recent(&mut self, hash: BodyHash) -> bool {
+        self.bodies.get_mut(&hash).map(|stored| stored.unreferenced_sweeps = 0).is_some()
+    }
+
     /// Stores a body, or only marks it as recent if it is already stored. Returns whether it is new.
-    pub(super) fn put(&mut self, hash: BodyHash, body: &[u8]) -> io::Result<bool> {
-        if let Some(stored) = self.bodies.get_mut(&hash) {
-            stored.unreferenced_sweeps = 0;
+    pub(super) fn put(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<bool> {
+        if self.mark_recent(hash) {
             return Ok(false);
         }
         self.close_if_full()?;
-        let location = self.append(hash, body)?;
+        let location = self.append(hash, body, family)?;
         self.insert(hash, location, 0);
         Ok(true)
     }
@@ -95,8 +103,10 @@ impl Packs {
         };
         let file = pack::open_bodies(&self.dir, location.pack)?;
         let body = file.map_or(Ok(None), |file| location.read(&file))?;
-        let body = body.filter(|body| Bodies::hash(body) == hash);
+        let body = body.map(|(body, _)| body).filter(|body| Bodies::hash(body) == hash);
         if body.is_none() {
+            // The base may be damaged, so the body must not be stored against it again.
+            self.writer.iter_mut().for_each(PackWriter::forget_bases);
             log_damage(hash);
             self.remove_from_memory(hash);
         }
@@ -171,8 +181,9 @@ impl Packs {
             let Some(&stored) = self.bodies.get(&hash).filter(|body| body.location == old) else {
                 continue;
             };
-            if let Some(body) = file.as_ref().map_or(Ok(None), |file| old.read(file))? {
-                copies.push((hash, self.append(hash, &body)?, stored.unreferenced_sweeps));
+            if let Some((body, base)) = file.as_ref().map_or(Ok(None), |file| old.read(file))? {
+                let family = base.or((body.len() >= BASE_BYTES_MIN).then_some(old)).map(Family::Rewritten);
+                copies.push((hash, self.append(hash, body.into(), family)?, stored.unreferenced_sweeps));
             }
         }
         // A disconnected agent cannot report its bodies again, so the old copies are used until the new ones are
@@ -200,7 +211,7 @@ impl Packs {
     }
 
     /// Appends a body to the newest pack. The copy counts as removed until its location is [inserted](Self::insert).
-    fn append(&mut self, hash: BodyHash, body: &[u8]) -> io::Result<Location> {
+    fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             None => {
@@ -210,7 +221,7 @@ impl Packs {
                 writer
             }
         };
-        let location = self.writer.insert(writer).append(hash, body)?;
+        let location = self.writer.insert(writer).append(hash, body, family)?;
         self.count_written(location);
         Ok(location)
     }

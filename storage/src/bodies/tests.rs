@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -28,7 +29,7 @@ fn body(number: u32, size: usize) -> Vec<u8> {
 /// Stores a body. Returns its hash, and whether it is new.
 fn store(bodies: &Bodies, body: &[u8]) -> (BodyHash, bool) {
     let hash = Bodies::hash(body);
-    (hash, bodies.put_as(hash, body).unwrap())
+    (hash, bodies.put_as(hash, &Bytes::copy_from_slice(body).into()).unwrap())
 }
 
 fn put(bodies: &Bodies, number: u32, size: usize) -> BodyHash {
@@ -75,7 +76,7 @@ fn small_bodies_share_private_files_whose_format_is_fixed() {
     let hashes = [put(&bodies, 1, 4), put(&bodies, 2, 3)];
     let read = |name| std::fs::read(dir.path().join(name)).unwrap();
     assert_eq!(read("00000001.pack"), b"<1>.<2>");
-    let index = format!("{}000000000004{}000000040003", hashes[0], hashes[1]);
+    let index = format!("{}0000000000000004{}0000000400000003", hashes[0], hashes[1]);
     assert_eq!(hex::encode(read("00000001.index")), index);
     let modes = pack_files(&dir).into_iter().map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(Vec::from_iter(modes), [0o600; 2]);
@@ -92,6 +93,43 @@ fn a_damaged_body_is_missing_until_it_is_stored_again() {
         assert_eq!(store(&bodies, &body(number, size)), (hash, true));
         assert!(has(&bodies, hash));
     }
+}
+
+/// Stores the configuration of a host. It is large, and differs from those of other hosts in one line.
+fn put_similar(bodies: &Bodies, bases: &mut Bases<()>, host: u32) -> BodyHash {
+    let body = Bytes::from(format!("host: <{host}>\n{}", "same: value\n".repeat(2_000)));
+    let hash = Bodies::hash(&body);
+    bodies.put_as(hash, &bases.compact((), hash, &body)).unwrap();
+    hash
+}
+
+#[test]
+fn similar_bodies_take_little_space_and_outlive_their_base() {
+    let ((dir, bodies), mut bases) = (open(), Bases::default());
+    let hashes: Vec<_> = (0..100).map(|host| put_similar(&bodies, &mut bases, host)).collect();
+    assert!(pack_bytes(&dir) < 24_100 + 100 * 80, "{}", pack_bytes(&dir));
+    // The first body is the base in memory, and the second one in the pack.
+    hashes[..2].iter().for_each(|hash| bodies.remove(*hash).unwrap());
+    assert!(hashes[2..].iter().all(|hash| has(&bodies, *hash)));
+    sweep(&bodies, u64::MAX, |_| true);
+    assert!(pack_bytes(&dir) < 24_100 + 100 * 80, "{}", pack_bytes(&dir));
+    let stored: Vec<u8> = pack_files(&dir).iter().flat_map(|path| std::fs::read(path).unwrap()).collect();
+    let has_line = |line: &str| memchr::memmem::find(&stored, line.as_bytes()).is_some();
+    assert_eq!(["host: <0>", "host: <1>", "host: <2>"].map(has_line), [false, false, true]);
+    let bodies = Bodies::open(dir.path()).unwrap();
+    assert!(hashes[2..].iter().all(|hash| has(&bodies, *hash)));
+}
+
+#[test]
+fn a_damaged_base_is_not_used_again() {
+    let ((dir, bodies), mut bases) = (open(), Bases::default());
+    let hashes = [0, 1, 2].map(|host| put_similar(&bodies, &mut bases, host));
+    let path = dir.path().join("00000001.pack");
+    let mut pack = std::fs::read(&path).unwrap();
+    pack[100] ^= 1;
+    std::fs::write(path, pack).unwrap();
+    assert!(!has(&bodies, hashes[2]));
+    assert!(has(&bodies, put_similar(&bodies, &mut bases, 2)));
 }
 
 #[test]

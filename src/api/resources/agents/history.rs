@@ -23,17 +23,26 @@ use crate::http::reject::read_error;
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
-fn history_item(item: Item) -> HistoryItem {
+/// Parses and redacts the JSON of a history event.
+pub(super) fn parse_body(item: &Item) -> Value {
     // Return an unparsable body as text instead of dropping the event.
     let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+    if let (EventKind::EffectiveConfig, Some(fields)) = (item.kind, body.as_object_mut()) {
+        // These fields only say how history stores the configuration.
+        fields.retain(|name, _| !matches!(name.as_str(), "base" | "lines"));
+    }
     redact::json(&mut body);
+    body
+}
+
+fn history_item(item: Item) -> HistoryItem {
     HistoryItem {
         at: rfc3339(item.position.at),
         node: item.node.0,
         seq: item.position.seq,
         stream: item.position.stream.to_string(),
         kind: item.kind.as_str().to_owned(),
-        body,
+        body: parse_body(&item),
     }
 }
 

@@ -230,7 +230,7 @@ async fn effective_config(
     let files = api.backend.reported_files(body_ref(&record, hash)).await.map_err(|error| read_error(&error))?;
     let shown_hash = api.backend.view().fleet.meta().hash_key.effective_hash(hash);
     let Some(files) = files else {
-        return from_history(&api, access, shown_hash).await.map(Json);
+        return from_history(&api, access, record.uid, shown_hash).await.map(Json);
     };
     let files = heavy(move || files.iter().map(|file| access.present_file(file)).collect());
     Ok(Json(EffectiveConfig {
@@ -243,11 +243,16 @@ async fn effective_config(
 
 /// Falls back to history if the home node cannot provide an effective configuration. History has
 /// only the redacted form, under the keyed hash.
-async fn from_history(api: &Api, access: RawAccess, hash: BodyHash) -> Result<EffectiveConfig, Problem> {
+async fn from_history(
+    api: &Api,
+    access: RawAccess,
+    agent: InstanceUid,
+    hash: BodyHash,
+) -> Result<EffectiveConfig, Problem> {
     if access.is_raw() {
         return Err(body_unavailable());
     }
-    let stored = api.backend.history_document(hash).await;
+    let stored = api.backend.history_config(agent, hash).await;
     let stored = stored.ok_or_else(body_unavailable)?;
     let parsing = heavy(move || {
         let config = serde_json::from_str(&stored).ok();

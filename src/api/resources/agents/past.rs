@@ -8,10 +8,9 @@ use ampora_raft::ids::InstanceUid;
 use ampora_rest::agents::{AgentListQuery, AgentState, LIST_AGENTS, PastAgent, PastAgentList};
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item};
-use ampora_view::redact;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::history::history_error;
+use super::history::{history_error, parse_body};
 use super::list::criteria_parameters;
 use crate::Api;
 use crate::http::extract::parse_time_parameter;
@@ -31,7 +30,7 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
     }
     let connect_event = by_kind.remove(&EventKind::Connected).filter(|_| is_connected);
     let owner_node = connect_event.as_ref().map(|connect_event| connect_event.node.0);
-    let mut take_body = |kind| by_kind.remove(&kind).map(parse_body);
+    let mut take_body = |kind| by_kind.remove(&kind).as_ref().map(parse_body);
     let mut description = take_body(EventKind::Description).unwrap_or_default();
     let mut take_text = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
     PastAgent {
@@ -41,6 +40,7 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
         agent_version: take_text("agent_version"),
         state: if is_connected { AgentState::Connected } else { AgentState::Disconnected }.into(),
         transport: connect_event
+            .as_ref()
             .map(parse_body)
             .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
         owner_node,
@@ -54,13 +54,6 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
         packages: take_body(EventKind::Packages),
         last_change: rfc3339(last_change.unwrap_or_default()),
     }
-}
-
-/// Parses and redacts the JSON of a history event.
-fn parse_body(item: Item) -> Value {
-    let mut body = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
-    redact::json(&mut body);
-    body
 }
 
 /// Lists agents at a past time.

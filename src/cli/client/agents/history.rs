@@ -65,7 +65,9 @@ fn summarize(item: &HistoryItem) -> String {
         "health" => {
             let health = health_text(item.body["healthy"] == true);
             let reason = body_field("last_error").or_else(|| body_field("status"));
-            Some(reason.map_or_else(|| health.to_owned(), |reason| format!("{health}: {reason}")))
+            let summary = reason.map_or_else(|| health.to_owned(), |reason| format!("{health}: {reason}"));
+            let startup = body_field("startup_ms").map(|ms| format!(", started in {ms} ms"));
+            Some(summary + &startup.unwrap_or_default())
         }
         "config_status" => {
             let status = body_field("status").unwrap_or_default();

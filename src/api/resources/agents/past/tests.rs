@@ -3,6 +3,7 @@
 use ampora_raft::ids::{Fence, NodeId};
 use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::Position;
+use serde_json::json;
 
 use super::*;
 use crate::testing::{TestApp, WALL_TIME};
