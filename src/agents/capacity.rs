@@ -42,8 +42,7 @@ const DEGRADED_AFTER_REFUSAL_MS: u64 = 120_000;
 /// Candidates for eviction, and the times of warnings. All times are boot time.
 #[derive(Debug, Default)]
 pub struct Capacity {
-    /// Candidates by enrollment token. `None` stands for the whole fleet.
-    candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, EvictionCandidates>>,
+    candidates: tokio::sync::Mutex<BTreeMap<Scope, EvictionCandidates>>,
     next_warning_ms: AtomicU64,
     next_token_warning_ms: AtomicU64,
     /// The time until which [`is_full`] returns `true`.
@@ -57,10 +56,21 @@ struct EvictionCandidates {
     next_pass_at: BootTime,
 }
 
-/// Evicts one disconnected agent. If `token` is set, only its agents qualify. Returns `false` if none can be removed.
-pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
+/// The agents that a new one may replace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    /// All agents.
+    Fleet,
+    /// The agents of this team, which the new one joins.
+    Team(Arc<str>),
+    /// The agents of the enrollment token with this id, which has reached its own limit.
+    Token(Arc<str>),
+}
+
+/// Evicts one disconnected agent. Returns `false` if none can be removed.
+pub(super) async fn evict_one(server: &AgentServer, scope: &Scope) -> bool {
     for _ in 0..EVICTION_ATTEMPTS {
-        let Some(uid) = next_candidate(server, token).await else {
+        let Some(uid) = next_candidate(server, scope).await else {
             let until = server.clock.boot_time() + DEGRADED_AFTER_REFUSAL_MS;
             server.capacity.full_until_ms.store(until.as_ms(), Ordering::Relaxed);
             return false;
@@ -79,14 +89,18 @@ pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) ->
 }
 
 /// Takes the next agent to evict from the cache. If the cache is empty, refills it with a pass over the fleet.
-async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Option<InstanceUid> {
-    let mut by_token = server.capacity.candidates.lock().await;
+async fn next_candidate(server: &AgentServer, scope: &Scope) -> Option<InstanceUid> {
+    let mut by_scope = server.capacity.candidates.lock().await;
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    by_token.retain(|token, _| token.as_ref().is_none_or(|id| fleet.enrollment_token(id).is_some()));
-    let candidates = by_token.entry(token.cloned()).or_default();
+    by_scope.retain(|scope, _| match scope {
+        Scope::Fleet => true,
+        Scope::Team(name) => fleet.team(name).is_some(),
+        Scope::Token(id) => fleet.enrollment_token(id).is_some(),
+    });
+    let candidates = by_scope.entry(scope.clone()).or_default();
     while let Some((since, uid)) = candidates.oldest.pop_first() {
-        if evictable_since(fleet, uid, token) == Some(since) {
+        if evictable_since(fleet, uid, scope) == Some(since) {
             return Some(uid);
         }
     }
@@ -96,7 +110,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     }
     for (examined, record) in fleet.agent_records(None).enumerate() {
         if record.session.is_none()
-            && let Some(since) = evictable_since(fleet, record.uid, token)
+            && let Some(since) = evictable_since(fleet, record.uid, scope)
         {
             candidates.oldest.insert((since, record.uid));
         }
@@ -116,22 +130,25 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     candidates.oldest.pop_first().map(|(_, uid)| uid)
 }
 
-/// Returns the fleet time at which an agent disconnected, or `None` if it must not be evicted or is not enrolled with
-/// `token`.
+/// Returns the fleet time at which an agent disconnected, or `None` if it must not be evicted or is outside `scope`.
 ///
 /// The agents of a failed node are not evicted until retention marks them as disconnected, because they are likely to
 /// reconnect.
-fn evictable_since(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<FleetTime> {
+fn evictable_since(fleet: &Fleet, uid: InstanceUid, scope: &Scope) -> Option<FleetTime> {
     let record = fleet.agent_record(uid)?;
     let released = record.released()?;
     let away_ms = fleet.meta().fleet_time.ms_since(released.at);
     if released.reason == ReleaseReason::Drained && away_ms < DRAIN_GRACE_MS {
         return None;
     }
-    let enrolled_with = token_of(fleet, uid);
+    let is_in_scope = match scope {
+        Scope::Fleet => true,
+        Scope::Team(team) => record.team() == Some(team),
+        Scope::Token(id) => token_of(fleet, uid) == Some(id),
+    };
     let token_labels = fleet.token_labels(uid);
     let has_only_token_labels = record.server_labels.iter().all(|label| token_labels.contains(label));
-    (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at)
+    (has_only_token_labels && is_in_scope).then_some(released.at)
 }
 
 /// Returns the id of the token that an agent uses, or has exchanged for its credential.

@@ -123,7 +123,7 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
     let uid = agent.uid;
     let mut expected = expected_session(server, uid);
     for _ in 0..CLAIM_TRIES {
-        if expected.is_none() && Box::pin(capacity::evict_one(server, None)).await {
+        if expected.is_none() && Box::pin(capacity::evict_one(server, &capacity::Scope::Fleet)).await {
             expected = Some(None);
         }
         let Some(recorded) = expected else {

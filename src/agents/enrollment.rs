@@ -3,6 +3,8 @@
 //!
 //! If tokens are not required, every agent is admitted.
 
+use std::sync::Arc;
+
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
@@ -135,14 +137,16 @@ async fn make_room(
         view.fleet.check_principal(uid, principal, deadline_time(server), limits)
     };
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
-    // A token at its own limit, and the token of a team, may only evict its own agents.
-    let token = principal.token().and_then(|token| view.fleet.enrollment_token(token));
-    let has_team = token.is_some_and(|token| token.team().is_some());
     let is_token_full = why == EnrollmentRefusal::TokenLimit
         || check_with_token_limit(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
+    let scope = match (principal.token().filter(|_| is_token_full), view.fleet.team_of(principal)) {
+        (Some(token), _) => capacity::Scope::Token(Arc::clone(token)),
+        (None, Some(team)) => capacity::Scope::Team(Arc::clone(team)),
+        (None, None) => capacity::Scope::Fleet,
+    };
     let has_room = is_refused_by_limit
         && check_with_token_limit(None) == EnrollmentCheck::Eligible
-        && capacity::evict_one(server, principal.token().filter(|_| is_token_full || has_team)).await;
+        && capacity::evict_one(server, &scope).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
 

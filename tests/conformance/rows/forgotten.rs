@@ -15,6 +15,7 @@ pub(crate) const FORGOTTEN_AGENT_TESTS: &[(&str, fn())] = &[
     ("a_forgotten_agent_resends_its_full_state", a_forgotten_agent_resends_its_full_state),
     ("a_forgotten_agent_makes_room_for_another", a_forgotten_agent_makes_room_for_another),
     ("a_token_at_its_limit_evicts_its_own_disconnected_agent", a_token_at_its_limit_evicts_its_own_disconnected_agent),
+    ("a_team_evicts_only_its_own_agents", a_team_evicts_only_its_own_agents),
 ];
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
@@ -95,25 +96,39 @@ fn a_forgotten_agent_makes_room_for_another() {
     second.wait_for_session();
 }
 
+fn enroll_and_disconnect<'a>(server: &'a Server, token: &str) -> Agent<'a> {
+    let mut agent = Agent::with_token(server, Via::Http, messages::uid(), token);
+    until("the enrollment", || {
+        let reply = agent.hello();
+        messages::error(&reply).is_none() && reply.flags == 0
+    });
+    agent.wait_for_session();
+    agent.send_part(messages::goodbye);
+    server.wait_for_agent("its goodbye", agent.uid, |agent| agent["state"] == "disconnected");
+    agent
+}
+
 fn a_token_at_its_limit_evicts_its_own_disconnected_agent() {
     let server = Server::start(&["opamp.auth=token", "agents.max=2", "agents.max_per_token=1"]);
     let labels = serde_json::json!({"labels": {"team": "core"}});
     let tokens = [(); 2].map(|()| server.create_enrollment_token(&labels).1);
-    let enroll_and_disconnect = |token: &str| {
-        let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), token);
-        until("the enrollment", || {
-            let reply = agent.hello();
-            messages::error(&reply).is_none() && reply.flags == 0
-        });
-        agent.wait_for_session();
-        agent.send_part(messages::goodbye);
-        server.wait_for_agent("its goodbye", agent.uid, |agent| agent["state"] == "disconnected");
-        agent
-    };
-    let [other, replaced, _] = [0, 1, 1].map(|token| enroll_and_disconnect(&tokens[token]));
+    let [other, replaced, _] = [0, 1, 1].map(|token| enroll_and_disconnect(&server, &tokens[token]));
     assert_eq!(forget(&server, &replaced), StatusCode::NOT_FOUND);
     assert_eq!(forget(&server, &other), StatusCode::NO_CONTENT);
     for warning in ["1 of 1 agents are known", "2 of 2 agents are known"] {
         until(warning, || server.log().contains(warning));
     }
+}
+
+fn a_team_evicts_only_its_own_agents() {
+    let server = Server::start(&["opamp.auth=token", "agents.max=2"]);
+    for team in ["pay", "web"] {
+        server.put(&format!("/teams/{team}"), &serde_json::json!({})).expect_status(201);
+    }
+    // The agent of `web` has been away longest. Each agent has a token of its own.
+    let agents = ["web", "pay", "pay"].map(|team| {
+        let (_, token) = server.create_enrollment_token(&serde_json::json!({"team": team}));
+        enroll_and_disconnect(&server, &token).uid
+    });
+    assert_eq!(agents.map(|uid| server.has_agent(uid)), [true, false, true]);
 }
