@@ -69,6 +69,9 @@ pub struct Contact {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ExportedRollout {
     pub rollout: NewRollout,
+    /// The team of the configuration. The region stores the version for its team of that name, so that its other teams
+    /// cannot read it.
+    pub team: Option<String>,
     /// The plain SHA-256 of the files. Each cluster derives its own hash of the version from it.
     pub hash: String,
     /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start

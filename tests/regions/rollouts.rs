@@ -9,7 +9,7 @@ use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
 use ampora_rest::agents::SHOW_DESIRED_CONFIG;
 use ampora_rest::change_requests::Approval;
 use ampora_rest::changes::ChangeQuery;
-use ampora_rest::configurations::SHOW_CONFIGURATION;
+use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
 use ampora_rest::endpoint::Call;
 use ampora_rest::groups::{Part, PutGroup};
 use ampora_rest::problem::Code;
@@ -19,6 +19,7 @@ use ampora_rest::rollouts::{
     LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutPreview, RolloutState,
     START_ROLLOUT,
 };
+use ampora_rest::teams::{PUT_TEAM, PutTeam};
 use ampora_test_kit::requests::{self, invitation, put_group, stage};
 use ampora_test_kit::{Agent, Cluster, eventually, is_transient};
 use ampora_time::Clock;
@@ -207,4 +208,21 @@ fn a_region_refuses_a_rollout_that_needs_approval() {
     us[1].assign("edge", "a: 2");
     assert_refused(us[1].outcome(&start(&plan("prod"))), Code::RegionForbidden, "approval");
     assert!(rollouts_of(&eu, "prod").is_empty());
+}
+
+#[test]
+fn the_configuration_of_a_team_stays_in_that_team_in_another_region() {
+    let (eu, us) = (AMPORA.cluster_of_one(&[]), AMPORA.cluster_of_one(&[]));
+    connect(&eu, "eu", &us, &NewInvitation { grant: Some(Grant::Rollouts), ..invitation("us") });
+    let (team, put_team) = (Some("pay".into()), PUT_TEAM.at(["pay"]).body(&PutTeam::default()));
+    us[1].call(&put_team);
+    let query = UploadQuery { allow_empty: None, comment: None, team: team.clone() };
+    us[1].call(&CREATE_VERSION.at(["edge"]).query(&query).raw_body("text/yaml", "a: 2".into()));
+    eu[1].call(&put_group("open", &requests::selecting("conf=open")));
+    assert_refused(us[1].outcome(&start(&plan("open"))), Code::TeamNotFound, "pay");
+
+    eu[1].call(&put_team);
+    eu[1].call(&put_group("pay", &PutGroup { team: team.clone(), ..requests::selecting("*") }));
+    us[1].call(&start(&plan("pay")));
+    assert_eq!(eu[1].read(&SHOW_CONFIGURATION.at(["us.edge"])).team, team);
 }

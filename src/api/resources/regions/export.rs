@@ -111,7 +111,8 @@ pub(crate) async fn start_rollout(
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));
     let send = |files| {
-        let body = ExportedRollout { rollout: rollout.clone(), hash: hash.clone(), files };
+        let team = configuration.team.as_deref().map(str::to_owned);
+        let body = ExportedRollout { rollout: rollout.clone(), team, hash: hash.clone(), files };
         let query = ChangeQuery { dry_run: Some(query.is_dry_run()), ..ChangeQuery::default() };
         post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };

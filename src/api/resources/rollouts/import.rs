@@ -47,7 +47,7 @@ pub(crate) async fn import(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, NotMade> {
-    let ExportedRollout { rollout, hash, files } = write.json()?;
+    let ExportedRollout { rollout, team, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     let query = query.with_plan_overrides(rollout.now.clone(), rollout.replaces.clone());
     let query = query.with_emergency(rollout.emergency.clone());
@@ -70,7 +70,7 @@ pub(crate) async fn import(
         return Ok(start_response(&api, run_change(&api, &write, &import, import.query.is_dry_run()).await?).await?);
     };
     api.backend.read_barrier().await?;
-    let (version, files) = import.read_version(&api.backend.view().fleet, &encoded, comment).await?;
+    let (version, files) = import.read_version(&api.backend.view().fleet, &encoded, comment, team).await?;
     import.new_version = Some((version.clone(), files.clone()));
     let tried = run_change(&api, &write, &import, true).await?;
     if !import.query.is_dry_run() {
@@ -102,6 +102,7 @@ impl Import {
         fleet: &Fleet,
         encoded: &str,
         comment: String,
+        team: Option<String>,
     ) -> Result<(CreateVersion, Files), Problem> {
         check_destination(fleet, &self.invited.name, &self.configuration)?;
         let files = STANDARD.decode(encoded).ok().and_then(|bytes| config::decode_files(bytes.into()).ok());
@@ -116,7 +117,7 @@ impl Import {
             synopsis: synopsis(&files).await?,
             comment: comment.into(),
             after: None,
-            team: None,
+            team: team.map(Arc::from),
         };
         Ok((version, files))
     }
