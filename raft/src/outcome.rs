@@ -474,4 +474,7 @@ pub enum Rejection {
     /// The enrollment rule does not exist.
     #[error("there is no enrollment rule {0}")]
     UnknownEnrollmentRule(Arc<str>),
+    /// The object exists and has a team, but the proposal and its proposer have none. Holds its name and its team.
+    #[error("{0} belongs to the team {1}: name that team to change it, or choose another name")]
+    TeamNotNamed(Arc<str>, Arc<str>),
 }

@@ -302,6 +302,7 @@ impl TestApp {
                 created_by: None,
                 team: None,
                 owner: None,
+                creator: None,
             },
         }));
     }

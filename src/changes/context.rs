@@ -52,6 +52,8 @@ pub struct ChangeContext<'a> {
     pub chooses_versions: bool,
     /// Whether agents need an enrollment token.
     pub agents_enroll: bool,
+    /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
+    pub lacks_secrets_key: bool,
 }
 
 impl ChangeContext<'_> {

@@ -138,6 +138,7 @@ pub fn move_to_newest(
         let assign = Assign::version(Arc::clone(&release.configuration), Some(version));
         request.change.edits.push(Edit::PutGroup(PutGroup {
             name: Arc::clone(&group.name),
+            team: group.team.clone(),
             assign,
             ..PutGroup::default()
         }));

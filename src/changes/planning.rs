@@ -69,12 +69,15 @@ impl ChangeContext<'_> {
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
+        effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(combinations::check(&mut renderer, &request, &comparison).await?);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
-        let keeps_destinations = approval::groups_keeping_destinations(&mut renderer, &comparison).await;
+        let routes = approval::new_routes(&mut renderer, &comparison).await;
+        let keeps_destinations =
+            routes.iter().filter(|(_, new)| new.is_empty()).map(|(it, _)| Arc::clone(it)).collect();
         let change = Change { keeps_destinations, ..request.change.clone() };
         let objections = after.fleet.objections(&view.fleet, &change);
         let switches = approval::switches(&comparison, &impact, &objections);
@@ -82,7 +85,8 @@ impl ChangeContext<'_> {
             content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.comment);
-        let draft = (!objections.is_empty()).then(|| Draft::new(&comparison, &impact, &effect, &additions, comment));
+        let draft =
+            (!objections.is_empty()).then(|| Draft::new(&comparison, &impact, &effect, &additions, &routes, comment));
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {

@@ -86,16 +86,17 @@ impl From<&Notice> for Message {
                 let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
                 (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
             }
-            Subject::Approval { request, groups, actor, comment } => {
+            Subject::Approval { request, groups, omitted, actor, comment, is_excerpt } => {
                 let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
                 let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
-                let groups = groups.join(", ");
-                match request {
-                    Some((id, _)) => {
-                        (format!("Change request {id} for {groups}"), reason, format!("/change-requests/{id}"), data)
-                    }
-                    None => (format!("A change of {groups}"), reason, "/activity".to_owned(), data),
-                }
+                let more = if *omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+                let (groups, id) = (groups.join(", ") + &more, request.as_ref().map(|(id, _)| id));
+                let subject =
+                    id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
+                // The team of an excerpt cannot open the request.
+                let page =
+                    id.filter(|_| !is_excerpt).map_or("/activity".to_owned(), |id| format!("/change-requests/{id}"));
+                (subject, reason, page, data)
             }
         };
         (data["group"], data["team"]) = (json!(group), json!(notice.team));
@@ -220,11 +221,21 @@ mod tests {
     fn a_change_request_has_its_title_and_its_link() {
         let request = Some((ampora_raft::ids::ChangeRequestId(214), "2 agents will send logs to a new host".into()));
         let (groups, actor, comment) = (vec!["prod".into()], Some("mara".into()), "SEC-1182".into());
-        let subject = Subject::Approval { request, groups, actor, comment };
+        let subject = Subject::Approval { request, groups, omitted: 0, actor, comment, is_excerpt: false };
         let message = body(MessageFormat::Json, NoticeKind::RequestOpened, subject);
         assert_eq!(message["text"], "Change request 214 for prod waits for approval.");
         assert_eq!(message["reason"], "2 agents will send logs to a new host\nby mara: SEC-1182");
         assert_eq!(message["link"], "https://ampora.example/change-requests/214");
+    }
+
+    #[test]
+    fn an_excerpt_links_to_the_activity_of_its_team() {
+        let (request, groups) = (Some((ampora_raft::ids::ChangeRequestId(214), "".into())), vec!["prod".into()]);
+        let subject =
+            Subject::Approval { request, groups, omitted: 2, actor: None, comment: "".into(), is_excerpt: true };
+        let message = body(MessageFormat::Json, NoticeKind::RequestExpired, subject);
+        assert_eq!(message["text"], "Change request 214 for prod and 2 more has expired.");
+        assert_eq!(message["link"], "https://ampora.example/activity");
     }
 
     #[test]

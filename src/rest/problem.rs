@@ -144,7 +144,7 @@ codes! {
     LimitReached = "limit_reached", CONFLICT, false, "a limit of the fleet is reached";
     /// The path does not support this method.
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
-    /// Another team uses this name for a group or a configuration, or an object without a team has it.
+    /// A group, a configuration or a notification has this name, but not the team of the caller or the request.
     NameTaken = "name_taken", CONFLICT, false, "the name is in use outside the team";
     /// The version has already been rolled out to the group.
     NoChange = "no_change", CONFLICT, false, "no agent would change";
@@ -178,6 +178,8 @@ codes! {
     PayloadTooLarge = "payload_too_large", PAYLOAD_TOO_LARGE, false, "the body is too large";
     /// The peer listener cannot be opened, or has no address to advertise to other nodes.
     PeerListenerClosed = "peer_listener_closed", CONFLICT, false, "other nodes cannot reach this one";
+    /// Only a person can approve. The caller is a CI job, or has a token without an owner.
+    PersonRequired = "person_required", FORBIDDEN, false, "only a person can approve";
     /// No member of the other cluster is reachable.
     PeerUnreachable = "peer_unreachable", BAD_GATEWAY, true, "the other cluster cannot be reached";
     /// No person has this ID.

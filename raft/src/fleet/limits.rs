@@ -5,7 +5,8 @@
 
 /// The maximum number of rows that one log entry can change. The store writes them in one batch.
 ///
-/// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it.
+/// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it. So may a
+/// step of its request, which tells the team of each group.
 pub const ROWS_MAX: usize = 512;
 
 /// The number of rows, out of [`ROWS_MAX`], that every entry reserves for bookkeeping.
@@ -391,6 +392,9 @@ pub const LOSS_DESTINATIONS_MAX: usize = 8;
 /// The maximum number of open change requests.
 pub const OPEN_REQUESTS_MAX: usize = 200;
 
+/// The maximum number of open change requests that the callers of one team have made.
+pub const TEAM_REQUESTS_MAX: usize = 20;
+
 /// The maximum number of stored change requests. Above the limit, the oldest one that has ended is removed.
 pub const REQUESTS_MAX: usize = 1_000;
 
@@ -406,5 +410,5 @@ pub const REQUEST_OPEN_MS: u64 = 604_800_000;
 /// How long a change request is kept beyond that time: 83 days, which makes 90 in all.
 pub const REQUEST_KEPT_MS: u64 = 7_171_200_000;
 
-/// The maximum number of groups that the notice of a change request names.
+/// The number of groups that the notice of a change request names, apart from those that notifications ask for.
 pub const NOTICE_GROUPS_MAX: usize = 32;

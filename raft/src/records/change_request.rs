@@ -1,5 +1,6 @@
 //! Change requests: stored changes that wait for a second person. See `docs/guides/approval.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_time::{DeadlineTime, WallTime};
@@ -39,13 +40,16 @@ pub enum ObjectionCause {
     Members,
     /// New labels alter the files of a member.
     Labels,
-    /// The group gets a secret, or a value of one, that it does not have.
+    /// The group gets a secret, or a value of one, that it does not have. Or one of its values may go to further hosts.
     Secret,
     /// The group gets files that may send data to a new place.
     Destination,
     /// The group is edited, and has [`Approval::Always`].
     Edit,
 }
+
+/// The names of some groups, by the names of their teams.
+pub type GroupsByTeam = BTreeMap<Arc<str>, Vec<Arc<str>>>;
 
 /// A change that waits, or has waited, for approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +64,8 @@ pub struct ChangeRequest {
     pub account: Account,
     /// The groups that demand approval, sorted.
     pub groups: Vec<Arc<str>>,
+    /// The teams that own some of these groups but do not see the request. They are told of each step.
+    pub bystanders: GroupsByTeam,
     /// Whether only an administrator may make the change, and so approve it.
     pub needs_admin: bool,
     /// The change, without a basis and with all its edits. It is dropped with the decision, because it may hold secrets.
@@ -81,7 +87,7 @@ pub struct Requester {
     pub actor: Arc<str>,
     /// The team in whose name the change is made.
     pub team: Option<Arc<str>>,
-    /// The person as whom the actor counts; `None` for a program.
+    /// The person who made the request, or who is known to be behind the program that did. That person cannot approve.
     pub person: Option<PersonName>,
     /// The id of the actor's token, or of whatever takes its place.
     pub token: Arc<str>,

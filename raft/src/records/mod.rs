@@ -57,7 +57,7 @@ pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
-    Account, Approval, ChangeRequest, Decision, Ending, Objection, ObjectionCause, Premises, Requester,
+    Account, Approval, ChangeRequest, Decision, Ending, GroupsByTeam, Objection, ObjectionCause, Premises, Requester,
 };
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
@@ -98,6 +98,6 @@ pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecre
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
 pub(crate) use team::team_in;
-pub use team::{ALL_TEAMS, TEAM_LABEL, Team};
+pub use team::{ALL_TEAMS, DEBUG_PART, TEAM_LABEL, Team, debug_part};
 pub use telemetry::{LogStream, TelemetryOffer};
 pub use token::{Role, Token};

@@ -33,6 +33,12 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// Returns `true` if the notifications of this team, or those without one, may get the notice.
+    pub(super) fn is_for(&self, team: Option<&Arc<str>>) -> bool {
+        self.team.as_ref() == team
+            || team.is_none() && !matches!(self.subject, Subject::Approval { is_excerpt: true, .. })
+    }
+
     /// Returns `true` if the event concerns this group. A change can concern several.
     pub(super) fn concerns(&self, group: &Arc<str>) -> bool {
         self.group.as_ref() == Some(group)
@@ -149,12 +155,17 @@ pub enum Subject {
     Approval {
         /// The id and the title of its request; `None` in an emergency.
         request: Option<(ChangeRequestId, Arc<str>)>,
-        /// The first groups that demand approval, at most [`crate::fleet::limits::NOTICE_GROUPS_MAX`].
+        /// The first [`crate::fleet::limits::NOTICE_GROUPS_MAX`] groups that demand approval, and each further one that
+        /// a notification asks for.
         groups: Vec<Arc<str>>,
+        /// The number of the other groups that demand approval.
+        omitted: u32,
         /// The actor that caused the event, if any.
         actor: Option<Arc<str>>,
         /// The actor's comment, or the reason for the event.
         comment: Arc<str>,
+        /// Whether this is one team's share of a wider change. Notifications without a team get the whole instead.
+        is_excerpt: bool,
     },
 }
 

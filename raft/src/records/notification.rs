@@ -33,7 +33,7 @@ impl Notification {
     pub fn waits_for(&self, notice: &Notice) -> bool {
         let NotificationSettings { kinds, group, team, .. } = &self.settings;
         notice.seq > self.cursor
-            && (team.is_none() || *team == notice.team)
+            && notice.is_for(team.as_ref())
             && group.as_ref().is_none_or(|group| notice.concerns(group))
             && kinds.iter().any(|pattern| notice.kind.matches(pattern))
     }

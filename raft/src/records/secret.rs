@@ -64,6 +64,15 @@ impl SecretValue {
     pub fn is_of(&self, team: Option<&Arc<str>>, name: &str) -> bool {
         *self.secret == *name && self.team.as_ref() == team
     }
+
+    /// Returns `true` if the list `hosts` allows an address that this value does not.
+    pub fn is_narrower_than(&self, hosts: &[Arc<str>]) -> bool {
+        let is_covered = |address: &Arc<str>| {
+            let mut rests = self.hosts.iter().filter_map(|allowed| address.strip_prefix(&**allowed));
+            rests.any(|rest| rest.is_empty() || rest.starts_with(':'))
+        };
+        !self.hosts.is_empty() && (hosts.is_empty() || !hosts.iter().all(is_covered))
+    }
 }
 
 /// A new value of a secret, as it enters the log.

@@ -13,6 +13,14 @@ pub const TEAM_LABEL: &str = "ampora.team";
 /// The item of [`Group::teams`] that stands for every team.
 pub const ALL_TEAMS: &str = "*";
 
+/// The configuration that switches on debug logs in the groups without a team.
+pub const DEBUG_PART: &str = "debug-logs";
+
+/// Returns the name of the configuration that switches on debug logs in the groups of a team. No other team can take it.
+pub fn debug_part(team: Option<&str>) -> String {
+    team.map_or_else(|| DEBUG_PART.to_owned(), |team| format!("{DEBUG_PART}.{team}"))
+}
+
 /// A team.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Team {

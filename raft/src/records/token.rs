@@ -58,4 +58,6 @@ pub struct Token {
     pub created_by: Option<Arc<str>>,
     /// The person as whom the token counts; `None` for the token of a program.
     pub owner: Option<PersonName>,
+    /// The person who created the token, directly or with other tokens, and so may know its secret.
+    pub creator: Option<PersonName>,
 }

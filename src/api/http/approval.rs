@@ -36,7 +36,7 @@ pub(crate) fn approver(request: &ChangeRequest, caller: &Caller) -> Result<Perso
         return Err(Rejection::from(ApprovalRejection::OwnChange).into());
     }
     let no_person =
-        || Problem::new(Code::Forbidden, "only a person can approve: sign in, or use a token that has an owner");
+        || Problem::new(Code::PersonRequired, "only a person can approve: sign in, or use a token that has an owner");
     caller.person.clone().ok_or_else(no_person)
 }
 

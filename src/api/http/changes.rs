@@ -27,6 +27,7 @@ impl Api {
             hides_secrets: false,
             chooses_versions: false,
             agents_enroll: self.settings.agents_enroll,
+            lacks_secrets_key: self.backend.vault().missing_key(&self.backend.view().fleet).is_some(),
         }
     }
 

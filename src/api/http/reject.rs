@@ -71,7 +71,7 @@ impl From<Rejection> for Problem {
             Rejection::UnknownEnrollmentRule(_) => Code::EnrollmentRuleNotFound,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,
             Rejection::TeamInUse(..) => Code::TeamInUse,
-            Rejection::NameTaken(_) | Rejection::TeamRemains(_) => Code::NameTaken,
+            Rejection::NameTaken(_) | Rejection::TeamNotNamed(..) | Rejection::TeamRemains(_) => Code::NameTaken,
             Rejection::OutsideTeam => Code::Forbidden,
             Rejection::TeamIsFixed(_) => return Problem::at(Code::ValidationFailed, "/team", &rejection),
             Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),

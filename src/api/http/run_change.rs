@@ -203,7 +203,7 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned)
         None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
         Some(account) => {
             let change = Change { basis: Some(view.applied_index), ..planned.change };
-            let (person, token) = (write.caller.person.clone(), write.caller.token.clone());
+            let (person, token) = (write.caller.responsible.clone(), write.caller.token.clone());
             RequestChange { change, account, person, token }.split(id).map(|(parts, it)| (parts, it.into()))?
         }
     };

@@ -64,6 +64,7 @@ pub fn renew(
         created_by: None,
         team: None,
         owner: None,
+        creator: None,
     }))
 }
 

@@ -40,7 +40,7 @@ impl Planner<'_> {
         allow_errors: bool,
     ) -> Result<bool, ChangeError> {
         let name = validate_name(name, "")?;
-        let team = form.team.clone();
+        let team = form.team.clone().or_else(|| self.before.fleet.scope().cloned());
         let Upload { files, comment, allow_empty } = Upload::of(form)?;
         let files = self.visible(files).await?;
         let existing = self.with_versions.fleet.configuration(&name).cloned();
@@ -48,7 +48,9 @@ impl Planner<'_> {
         let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
             change.details = file_differences(&self.visible_version(version.hash).await?, &files);
-            if change.details.is_empty() {
+            // The trial below refuses the configuration of another team, even if it has the same files.
+            let is_usable = existing.as_ref().is_some_and(|it| it.team.is_none() || it.team == team);
+            if change.details.is_empty() && is_usable {
                 return Ok(false);
             }
             change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));

@@ -171,6 +171,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }
+    put.team = put.team.or_else(|| fleet.scope().cloned());
     put.priority.get_or_insert(0);
     put.pace.get_or_insert(Pace::SlowStart);
     put.plan.get_or_insert(None);
@@ -189,7 +190,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
 fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> bool {
     put.selector.as_ref() == Some(&group.selector)
         && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
-        && put.team.as_ref().is_none_or(|team| Some(team) == group.team.as_ref())
+        && put.team == group.team
         && put.teams.as_ref() == Some(&group.teams)
         && put.plan.as_ref() == Some(&group.plan)
         && put.approval == Some(group.approval)

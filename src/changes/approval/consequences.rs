@@ -1,13 +1,15 @@
 //! Puts the effect of a requested change into sentences, the most important first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_collector::destinations::Route;
+use ampora_raft::proposal::Edit;
 use ampora_raft::records::{Approval, ReleaseRef};
 use ampora_rest::change_requests::{Consequence, ConsequenceKind, ObjectionCause};
 use ampora_rest::changes::{Effect, MovedAgents};
 
-use super::approval_name;
+use super::{NewRoutes, approval_name};
 use crate::content::Additions;
 use crate::effect::Comparison;
 
@@ -17,11 +19,19 @@ const SENTENCES_MAX: usize = 20;
 /// The maximum number of names in one sentence.
 const NAMES_MAX: usize = 3;
 
+/// The detail of a new route that is not known.
+const READ_THE_DIFF: &str = "The files cannot be compared setting by setting, so check the diff and the variables.";
+
 /// Returns the title of a request, and its consequences.
-pub(super) fn of(comparison: &Comparison<'_>, effect: &Effect, additions: &Additions) -> (String, Vec<Consequence>) {
+pub(super) fn of(
+    comparison: &Comparison<'_>,
+    effect: &Effect,
+    additions: &Additions,
+    routes: &NewRoutes,
+) -> (String, Vec<Consequence>) {
     let mut all = Vec::new();
     let kinds = [
-        (ConsequenceKind::Destination, destinations(effect, additions)),
+        (ConsequenceKind::Destination, destinations(effect, additions, routes)),
         (ConsequenceKind::Protection, protections(comparison, effect)),
         (ConsequenceKind::Secret, secrets(comparison)),
         (ConsequenceKind::Move, moves(effect)),
@@ -53,17 +63,40 @@ pub(super) fn of(comparison: &Comparison<'_>, effect: &Effect, additions: &Addit
 /// Sentences without their final stop, each with a further sentence or an empty text.
 type Sentences = Vec<(String, String)>;
 
-fn destinations(effect: &Effect, additions: &Additions) -> Sentences {
+fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes) -> Sentences {
     let added = effect.destinations.added.iter().map(|address| {
         let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
         (format!("{} will send {} to {address}", senders(agents), data(&signals)), "The host is new to them.".into())
     });
-    let rerouted = objecting(effect, &ObjectionCause::Destination).filter(|_| effect.destinations.added.is_empty());
-    let detail = "Look in the diff for a changed address, proxy or signal, or for settings that cannot be resolved.";
-    let rerouted = rerouted.map(|group| (format!("Agents of {group} may send data to a new place"), detail.into()));
+    let unread = objecting(effect, &ObjectionCause::Destination).filter(|group| !routes.contains_key(*group));
+    let unread =
+        unread.map(|group| (format!("Agents of {group} may send data to a new place"), READ_THE_DIFF.to_owned()));
+    let rerouted = routes.iter().flat_map(|(group, routes)| other_routes(group, routes, &effect.destinations.added));
     let removed = effect.destinations.removed.iter();
     let removed = removed.map(|address| (format!("Agents will stop sending data to {address}"), String::new()));
-    added.chain(rerouted).chain(removed).collect()
+    // The effect also lists the added hosts, so they are the first to be left out.
+    unread.chain(rerouted).chain(added).chain(removed).collect()
+}
+
+/// Describes the new routes of a group that the `added` hosts do not explain. A diff does not show them if they come from
+/// a variable.
+fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sentences {
+    let is_added = |address: &str| {
+        added.iter().any(|it| it == address || it.rsplit_once(':').is_some_and(|(host, _)| host == address))
+    };
+    let mut settings = BTreeMap::<_, BTreeSet<_>>::new();
+    for Route { setting, address, .. } in routes.iter().filter(|it| !it.address.as_deref().is_some_and(is_added)) {
+        settings.entry(address.as_deref().unwrap_or("a new place")).or_default().insert(&**setting);
+    }
+    let sentence = |(place, settings): (&str, BTreeSet<&str>)| {
+        let detail = if settings.contains("") {
+            READ_THE_DIFF.to_owned()
+        } else {
+            format!("The change sets {}.", listed(settings.into_iter()))
+        };
+        (format!("Agents of {group} may send data to {place}"), detail)
+    };
+    settings.into_iter().map(sentence).collect()
 }
 
 fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
@@ -100,11 +133,22 @@ fn secrets(comparison: &Comparison<'_>) -> Sentences {
             let is_renewed = old.iter().any(|(known, _)| known == secret);
             let what = if is_renewed { "a new value of the secret" } else { "the secret" };
             let hosts = id.and_then(|id| comparison.after.secret_value(id)).map_or(&[][..], |value| &value.hosts);
-            let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|it| &**it)) };
-            sentences.push((format!("Agents of {name} will get {what} {secret}"), format!("It may go to {hosts}.")));
+            sentences.push((format!("Agents of {name} will get {what} {secret}"), allowed_hosts(hosts)));
+        }
+    }
+    for edit in &comparison.change.edits {
+        if let Edit::PutSecret(put) = edit
+            && let Some(value) = comparison.after.widened_value(comparison.before, &put.name)
+        {
+            sentences.push((format!("The secret {} may go to further hosts", put.name), allowed_hosts(&value.hosts)));
         }
     }
     sentences
+}
+
+fn allowed_hosts(hosts: &[Arc<str>]) -> String {
+    let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|it| &**it)) };
+    format!("It may go to {hosts}.")
 }
 
 fn moves(effect: &Effect) -> Sentences {

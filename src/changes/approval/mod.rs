@@ -17,7 +17,7 @@ use ampora_rollouts::impact::{Impact, PartSet, Switch};
 use ampora_view::redact;
 use serde_json::json;
 
-pub(crate) use self::routes::groups_keeping_destinations;
+pub(crate) use self::routes::{NewRoutes, new_routes};
 use crate::content::Additions;
 use crate::effect::Comparison;
 use crate::{ChangeError, Planned};
@@ -38,10 +38,11 @@ impl Draft {
         impact: &Impact,
         effect: &Effect,
         additions: &Additions,
+        routes: &NewRoutes,
         comment: Arc<str>,
     ) -> Self {
         let (groups, edits) = (edits::rollouts(comparison, impact), edits::of(comparison));
-        let (title, consequences) = consequences::of(comparison, effect, additions);
+        let (title, consequences) = consequences::of(comparison, effect, additions, routes);
         let description = Description { consequences, groups, edits, effect: Effect::default() };
         Self { title, comment, description, secret: None }
     }
@@ -119,7 +120,9 @@ pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Ob
         ObjectionCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
         ObjectionCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
         ObjectionCause::Labels => (Name::Labels, format!("the labels alter the files of an agent of {group}")),
-        ObjectionCause::Secret => (Name::Secret, format!("{group} gets another secret, or another value of one")),
+        ObjectionCause::Secret => {
+            (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
+        }
         ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
         ObjectionCause::Edit => (Name::Edit, format!("every change of {group} needs approval")),
     };

@@ -1,9 +1,9 @@
-//! Reads the new files of the groups that demand approval of new destinations, and finds those that have none.
+//! Reads the new files of the groups that demand approval, and finds the routes that they add.
 //!
 //! The comparison does not depend on the present members. Each part with a selector is merged on its own, so that a
 //! part which no agent gets cannot hide a setting.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
@@ -18,25 +18,24 @@ use crate::render::Renderer;
 /// Routes, each with the selector of the members that have it; `None` stands for all members.
 type GroupRoutes = BTreeSet<(Option<Arc<str>>, Route)>;
 
-/// Returns the groups for [`Change::keeps_destinations`](ampora_raft::proposal::Change::keeps_destinations). A group
-/// whose files cannot be read is not among them.
-pub(crate) async fn groups_keeping_destinations(
-    renderer: &mut Renderer<'_>,
-    comparison: &Comparison<'_>,
-) -> Vec<Arc<str>> {
-    let (before, after, mut keeping) = (comparison.before, comparison.after, Vec::new());
+/// The routes that a change adds to each protected group with new files. A group whose files cannot be read is missing.
+pub(crate) type NewRoutes = BTreeMap<Arc<str>, BTreeSet<Route>>;
+
+/// Compares the new files of the protected groups with their assigned ones.
+pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Comparison<'_>) -> NewRoutes {
+    let (before, after, mut found) = (comparison.before, comparison.after, NewRoutes::new());
     for name in &comparison.groups {
         if let Some((old, new)) = before.group(name).zip(after.group(name))
-            && old.approval == Approval::Destinations
+            && old.approval != Approval::None
             && new.has_other_files_than(old)
             && let Some(new) = routes_of(renderer, after, new).await
         {
             let old = routes_of(renderer, before, old).await.unwrap_or_default();
-            let is_known = |it: &(_, Route)| old.contains(it) || old.contains(&(None, it.1));
-            keeping.extend(new.iter().all(is_known).then(|| Arc::clone(name)));
+            let added = new.difference(&old).map(|(_, route)| (None, route.clone())).filter(|it| !old.contains(it));
+            found.insert(Arc::clone(name), added.map(|(_, route)| route).collect());
         }
     }
-    keeping
+    found
 }
 
 async fn routes_of(renderer: &mut Renderer<'_>, fleet: &Fleet, group: &Group) -> Option<GroupRoutes> {

@@ -4,4 +4,4 @@ mod put;
 mod uses;
 
 pub use self::put::SecretRequest;
-pub(crate) use self::uses::{Values, check_invited, resolve, warnings};
+pub(crate) use self::uses::{Values, check_invited, key_warning, resolve, warnings};

@@ -74,8 +74,7 @@ impl SecretRequest {
         let team = team.as_ref().or(fleet.scope());
         let (stored, contents) =
             (fleet.secret(team, name).and_then(|it| fleet.secret_value(it.value)), vault.contents(fleet));
-        if value.is_none()
-            && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| allows_more(&stored.hosts, new)))
+        if value.is_none() && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| stored.is_narrower_than(new)))
         {
             return Err(ChangeError::invalid("/value", "a new secret needs a value, and so does a further host"));
         }
@@ -101,13 +100,4 @@ impl SecretRequest {
         };
         RequestedChange::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
     }
-}
-
-/// Returns `true` if the hosts `new` allow an address that the stored ones do not.
-fn allows_more(stored: &[Arc<str>], new: &[Arc<str>]) -> bool {
-    let is_covered = |address: &Arc<str>| {
-        let mut rests = stored.iter().filter_map(|allowed| address.strip_prefix(&**allowed));
-        rests.any(|rest| rest.is_empty() || rest.starts_with(':'))
-    };
-    !stored.is_empty() && (new.is_empty() || !new.iter().all(is_covered))
 }

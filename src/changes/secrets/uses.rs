@@ -10,6 +10,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, ReleaseRef, SecretValue, UsedSecrets};
 use ampora_raft::selector::Selector;
 use ampora_rest::problem::ProblemDetail;
+use ampora_rollouts::impact::Impact;
 
 use crate::effect::Comparison;
 use crate::groups::group_version;
@@ -100,6 +101,14 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
         }
     }
     Ok(())
+}
+
+/// Returns a warning if a change gives agents files with a secret, which this node cannot offer.
+pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &Impact) -> Option<String> {
+    let mut releases = impact.switches.keys().filter_map(|switch| fleet.release(switch.to));
+    (context.lacks_secrets_key && releases.any(|it| it.reference.secret_values().next().is_some())).then(|| {
+        "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned()
+    })
 }
 
 /// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.

@@ -58,6 +58,9 @@ impl Refusal {
                 return Some(format!("the token from {from} is not known to this node, or has expired{advice}"));
             }
             Some(Code::Forbidden) => "use a token of a higher role, or one without a team",
+            Some(Code::PersonRequired) => {
+                "`ampora login URL` signs you in, and an administrator can create a token with --owner PERSON"
+            }
             Some(Code::AgentConnected) => "stop the agent first: only a disconnected agent can be forgotten",
             Some(Code::AgentNotFound) => "`ampora agents list` shows all agents",
             Some(Code::ConfigurationNotFound) => "`ampora configs list` shows all configurations",

@@ -1,38 +1,65 @@
-//! Finds every setting that decides where a collector sends data or secrets, so that two releases can be compared.
+//! Finds every setting that may decide where a collector sends data or secrets, so that two releases can be compared.
 //!
-//! The rules err on the side of listing too much. A file that they do not understand is listed as a whole.
+//! A setting counts unless it is listed as harmless. A file that the rules do not understand counts as a whole.
+//!
+//! A pattern in the lists stands for a setting and all below it. It names a component by its type. `*` matches any key, and
+//! `|` separates alternatives.
 
 use std::collections::BTreeSet;
 
 use ampora_proto::config::Files;
+use ampora_view::redact;
 use sha2::{Digest, Sha256};
 
-use super::LOCAL_EXPORTERS;
+use super::TEXT_BYTES_MAX;
+use crate::address::host_and_port;
 use crate::check::{self, SourceFile, walk};
 use crate::secrets::{self, is_address_setting, is_encoded};
 use crate::{bridge, synopsis};
 
+/// The settings that send no data away. Their addresses count only in a component that holds a secret.
+const LOCAL: [&str; 5] = [
+    "exporters::debug|file|logging|nop|prometheus",
+    "extensions::health_check|healthcheckv2|pprof|zpages",
+    "receivers",
+    "service::extensions|pipelines",
+    "service::telemetry::metrics::readers::pull",
+];
+
+/// The settings that count only if they name an address, or a storage, which may be a remote one.
+const HARMLESS: [&str; 5] = [
+    "connectors|processors",
+    "exporters::*::compression|retry_on_failure|sending_queue|timeout",
+    "exporters::otlp|otlp_grpc|otlp_http|otlphttp::encoding|headers|keepalive",
+    "service::telemetry::logs|metrics|traces::level",
+    "service::telemetry::logs::encoding|sampling",
+];
+
 /// The fields of a bridge's resource that cannot redirect its collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
 
-/// The extensions that only listen at their endpoint. Every setting of any other extension counts.
-const LISTENERS: [&str; 4] = ["health_check", "healthcheckv2", "pprof", "zpages"];
+/// The exporters whose names do not matter, because the address alone decides who gets their data.
+const OTLP_EXPORTERS: &str = "exporters::otlp|otlp_grpc|otlp_http|otlphttp";
 
-/// The exporters whose addresses are all known. Every setting of any other exporter counts, except for [`TUNING`].
-const OTLP_EXPORTERS: [&str; 4] = ["otlp", "otlp_grpc", "otlp_http", "otlphttp"];
-
-/// The settings that most exporters share, and that decide only how they send.
-const TUNING: [&str; 4] = ["compression", "retry_on_failure", "sending_queue", "timeout"];
-
-/// The digest of one fact about where data or a secret goes. The fact itself may contain a credential.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Route([u8; 32]);
+/// One fact about where data or a secret goes. The fact may contain a credential, but its texts do not.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Route {
+    /// The path of the setting, such as `exporters::kafka::brokers`. It is empty for a whole file.
+    pub setting: String,
+    /// The `HOST` or `HOST:PORT` that the setting names, if any.
+    pub address: Option<String>,
+    digest: [u8; 32],
+}
 
 impl Route {
-    fn of<'a>(texts: impl IntoIterator<Item = &'a str>) -> Self {
-        Self(
-            texts.into_iter().fold(Sha256::new(), |sum, text| sum.chain_update(Sha256::digest(text))).finalize().into(),
-        )
+    fn new(keys: &[&str], value: impl AsRef<[u8]>, address: Option<&str>) -> Self {
+        let digest = keys.iter().fold(Sha256::new(), |sum, key| sum.chain_update(Sha256::digest(key)));
+        let shown = |text: &str| {
+            let text = redact::text(text);
+            text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
+        };
+        let digest = digest.chain_update(Sha256::digest(value)).finalize().into();
+        Self { setting: shown(&keys.join("::")), address: address.map(shown), digest }
     }
 }
 
@@ -42,12 +69,15 @@ impl Route {
 pub fn routes(files: &Files) -> BTreeSet<Route> {
     let found = super::of(files);
     let uses = secrets::uses(files).ok().filter(|_| !found.is_incomplete);
-    let mut routes: BTreeSet<_> = found.signals.iter().map(|(address, signal)| Route::of([address, *signal])).collect();
-    routes.extend(found.unknown.iter().map(|id| Route::of([&**id])));
-    routes.extend(uses.iter().flatten().map(|it| Route::of(["secret", &it.secret, &it.component])));
+    let signals = found.signals.iter();
+    let mut routes: BTreeSet<_> = signals
+        .map(|(address, signal)| Route::new(&["service", "pipelines", signal], address, Some(address)))
+        .collect();
+    routes.extend(found.unknown.iter().map(|id| Route::new(&["exporters", id], "", None)));
+    routes.extend(uses.iter().flatten().map(|it| Route::new(&[&it.component], &it.secret, None)));
     let holders: BTreeSet<_> = uses.iter().flatten().map(|it| &*it.component).collect();
     for file in files {
-        let whole_file = Route(Sha256::digest(&file.body).into());
+        let whole_file = Route::new(&[], &file.body, None);
         let is_for_collector = || check::merged(&[SourceFile { name: &file.name, body: &file.body }]).is_some();
         let root =
             synopsis::parse(&file.body).filter(|it| uses.is_some() && (bridge::is_resource(it) || is_for_collector()));
@@ -58,58 +88,48 @@ pub fn routes(files: &Files) -> BTreeSet<Route> {
         let is_resource = bridge::is_resource(&root);
         walk(&root, &mut Vec::new(), &mut |path, node| {
             // A collector decodes such a key or value, so it can be any setting.
-            routes.extend(is_encoded(node).then_some(whole_file));
+            routes.extend(is_encoded(node).then(|| whole_file.clone()));
             let Some(value) = node.text().filter(|_| !node.is_null()) else { return };
             let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).collect();
-            let setting = match &path[..] {
-                ["spec", "config", inner @ ..] if is_resource => setting(inner, value, &found.unknown, &holders),
-                ["spec", field, ..] if is_resource => (!HARMLESS_FIELDS.contains(field)).then(|| path.clone()),
-                _ if is_resource => None,
-                _ => setting(&path, value, &found.unknown, &holders),
-            };
-            routes.extend(setting.map(|keys| Route::of(keys.into_iter().chain([value]))));
+            routes.extend(match &path[..] {
+                _ if !is_resource => route(&path, value, &holders),
+                ["spec", "config", inner @ ..] => route(inner, value, &holders),
+                ["spec", field, ..] => (!HARMLESS_FIELDS.contains(field)).then(|| Route::new(&path, value, None)),
+                _ => None,
+            });
         });
     }
     routes
 }
 
-/// Returns the keys by which a collector's setting is compared, if it can decide where data or a secret goes. `unknown`
-/// are the exporters without a readable address, and `holders` the components with a secret.
-fn setting<'a>(
-    path: &[&'a str],
-    value: &str,
-    unknown: &BTreeSet<String>,
-    holders: &BTreeSet<&str>,
-) -> Option<Vec<&'a str>> {
+/// Returns the route of a collector's setting, unless the setting is harmless. `holders` are the components with a secret.
+fn route(path: &[&str], value: &str, holders: &BTreeSet<&str>) -> Option<Route> {
     let [section, id, inner @ ..] = path else {
-        return Some(path.to_vec());
+        return Some(Route::new(path, value, None));
     };
     let id: String = id.split_whitespace().collect();
-    let kind = id.split('/').next().unwrap_or_default();
-    // A reference in the place of a component can stand for any settings.
-    let is_opaque = inner.is_empty() && value.contains('$') || *section == "exporters" && unknown.contains(&id);
+    let by_type = [&[*section, id.split('/').next().unwrap_or_default()], inner].concat();
+    let is_in = |patterns: &[&str]| patterns.iter().any(|pattern| covers(pattern, &by_type));
+    let is_holder = holders.contains(&*format!("{section}::{id}"));
     let is_address = inner.iter().any(|key| is_address_setting(key)) && !is_plain_header(inner);
-    let is_tuning = inner.first().is_some_and(|key| TUNING.contains(key));
-    let is_remote_exporter = *section == "exporters" && !LOCAL_EXPORTERS.contains(&kind);
-    let is_listed = match *section {
-        _ if is_opaque => true,
-        // A queue's storage may be a remote one.
-        _ if is_remote_exporter
-            && (inner.last() == Some(&"storage") || !OTLP_EXPORTERS.contains(&kind) && !is_tuning) =>
-        {
-            true
-        }
-        "extensions" if !LISTENERS.contains(&kind) => true,
-        _ if holders.contains(&*format!("{section}::{id}")) => is_address,
-        // The name of an exporter does not matter.
-        _ if is_remote_exporter => return is_address.then(|| inner.to_vec()),
-        "extensions" => is_address && inner != ["endpoint"],
-        "processors" => is_address,
-        // The resource becomes the agent's labels, which choose its group and fill its files.
-        "service" => id == "telemetry" && (is_address || inner.first() == Some(&"resource")),
-        _ => false,
+    let counts = if is_address || inner.last() == Some(&"storage") {
+        is_holder || !is_in(&LOCAL)
+    } else {
+        // A reference in the place of a component can stand for any settings.
+        inner.is_empty() && value.contains('$') || !is_in(&LOCAL) && !is_in(&HARMLESS)
     };
-    is_listed.then(|| path.to_vec())
+    let keys =
+        if is_in(&[OTLP_EXPORTERS]) && !is_holder { [&[*section, "otlp"], inner].concat() } else { path.to_vec() };
+    // A value below the key of an address may be a password.
+    let address =
+        inner.last().filter(|key| is_address && is_address_setting(key)).and_then(|_| host_and_port(value, None));
+    counts.then(|| Route::new(&keys, value, address.as_deref()))
+}
+
+/// Returns `true` if a pattern matches the setting at `path`, or one above it.
+fn covers(pattern: &str, path: &[&str]) -> bool {
+    let mut keys = path.iter();
+    pattern.split("::").all(|wanted| keys.next().is_some_and(|key| wanted.split('|').any(|it| it == "*" || it == *key)))
 }
 
 fn is_plain_header(path: &[&str]) -> bool {
@@ -150,6 +170,20 @@ service:
             ("localhost:4317", "0.0.0.0:4317", false),
             ("localhost:13133", "localhost:13134", false),
             ("[otlphttp, awss3]", "[otlphttp]", false),
+            ("gzip", "gzip, headers: {tenant: a}, sending_queue: {queue_size: 9}", false),
+            ("service:\n", "connectors: {count: {logs: {seen: {description: a}}}}\nservice:\n", false),
+            ("service:\n", "service:\n  telemetry: {logs: {level: debug}}\n", false),
+            (
+                "exporters:\n",
+                "exporters:\n  otlp_grpc/2: {endpoint: '${env:GATEWAY}'}\n  debug: {verbosity: basic}\n",
+                false,
+            ),
+            ("    metrics: {", "    metrics/host: {", false),
+            ("service:\n", "service:\n  telemetry: {resource: {level: dev}}\n", true),
+            ("gzip", "gzip, tls: {insecure: true}", true),
+            ("gzip", "gzip, headers: {Host: b.example}", true),
+            ("service:\n", "service:\n  telemetry: {logs: '${env:LOGS}'}\n", true),
+            ("service:\n", "connectors: {datadog: {api: {site: b.example}}}\nservice:\n", true),
             ("a.example", "b.example", true),
             ("/one", "/two", true),
             ("timeout: 5s", "proxy_url: 'https://b.example'", true),
@@ -175,6 +209,16 @@ service:
             assert!(BASE.contains(old), "{old}");
             assert_eq!(!routes_of(&BASE.replace(old, new)).is_subset(&routes_of(BASE)), adds_route, "{new}");
         }
+    }
+
+    #[test]
+    fn a_route_names_its_setting_and_host_but_no_credential() {
+        let text = BASE.replace("gzip", "gzip, proxy_url: 'http://ada:hunter2@b.example', proxy: {password: hunter2}");
+        let (new, old) = (routes_of(&text), routes_of(BASE));
+        let added: Vec<_> = new.difference(&old).map(|it| (&*it.setting, it.address.as_deref())).collect();
+        let expected =
+            [("exporters::otlp::proxy::password", None), ("exporters::otlp::proxy_url", Some("b.example:80"))];
+        assert_eq!(added, expected);
     }
 
     #[test]

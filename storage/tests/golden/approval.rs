@@ -19,7 +19,14 @@ fn account() -> Account {
 
 pub(crate) fn subject() -> Subject {
     let (request, actor) = (Some((ID, "title".into())), Some("mara".into()));
-    Subject::Approval { request, groups: vec!["edge".into()], actor, comment: "why".into() }
+    Subject::Approval {
+        request,
+        groups: vec!["edge".into()],
+        omitted: 2,
+        actor,
+        comment: "why".into(),
+        is_excerpt: true,
+    }
 }
 
 pub(crate) fn proposals() -> Vec<Proposal> {
@@ -44,6 +51,7 @@ pub(crate) fn rows() -> Vec<Row> {
         },
         account: account(),
         groups: vec!["edge".into()],
+        bystanders: [("web".into(), vec!["edge".into()])].into(),
         needs_admin: true,
         change: Some(Edit::PauseAll.into()),
         premises: Premises {

@@ -104,6 +104,7 @@ pub(crate) fn token(role: Role) -> Token {
         created_by: Some("admin".into()),
         team: None,
         owner: ampora_raft::records::PersonName::parse("ada").filter(|_| role != Role::Admin),
+        creator: ampora_raft::records::PersonName::parse("ada").filter(|_| role != Role::Admin),
     }
 }
 

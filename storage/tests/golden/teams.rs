@@ -27,6 +27,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Rejection::TeamRemains("pay".into()),
         Rejection::TeamIsFixed("edge".into()),
         Rejection::GroupHasTeam("edge".into()),
+        Rejection::TeamNotNamed("edge".into(), "pay".into()),
     ];
     let rejections = rejections.map(|rejection| {
         let outcome = Outcome::Rejected(rejection);

@@ -4,6 +4,7 @@
 pub(crate) mod decide_request;
 mod objections;
 mod premises;
+mod publicity;
 pub(crate) mod request_change;
 
 use std::collections::BTreeSet;
@@ -13,13 +14,12 @@ use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
 use super::Fleet;
-use super::audit::Json;
 use super::context::{Context, check_length};
-use super::limits::{DETAIL_BYTES_MAX, NOTICE_GROUPS_MAX, NOTICE_ROWS, REQUEST_KEPT_MS};
+use super::limits::{DETAIL_BYTES_MAX, NOTICE_ROWS, REQUEST_KEPT_MS, ROWS_MAX};
 use crate::ids::{ChangeRequestId, ConfigHash};
 use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Change, Edit};
-use crate::records::{ChangeRequest, Decision, Ending, NoticeKind, Objection, Subject};
+use crate::records::{ChangeRequest, Decision, Ending, NoticeKind, Objection};
 
 /// The reason of a request whose premises have changed.
 const OUTDATED: &str = "a group, a configuration, a secret or an agent on which it depends has changed";
@@ -40,7 +40,7 @@ pub enum ApprovalRejection {
     #[error("change request {0} is no longer open")]
     Closed(ChangeRequestId),
     /// The approver is the requester.
-    #[error("you have requested this change, so another person has to approve it")]
+    #[error("you, or a program that acts for you, requested this change, so another person has to approve it")]
     OwnChange,
 }
 
@@ -99,11 +99,7 @@ impl Fleet {
             return Err(Rejection::OutsideTeam);
         }
         let team = cx.team.cloned().or_else(|| self.sole_owner(before, &groups));
-        let after = Json::object([("reason", Json::from(reason))]);
-        cx.audit_in(team.as_ref(), "change.emergency", &groups.join(", "), Json::Null, after);
-        let (actor, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(reason));
-        let subject = Subject::Approval { request: None, groups: named(&groups), actor, comment };
-        self.announce(cx, NoticeKind::Emergency, (team, groups.first().cloned()), subject);
+        self.publish_emergency(cx, reason, team.as_ref(), &groups, &before.bystanders(team.as_ref(), &groups));
         Ok(())
     }
 
@@ -115,8 +111,13 @@ impl Fleet {
 
     /// Ends the requests that have expired or are outdated, as far as the entry has room. Returns their number.
     pub(super) fn close_lapsed_requests(&mut self, cx: &mut Context<'_>) -> u32 {
-        let room = cx.rows_left() / (1 + NOTICE_ROWS);
-        let lapsed: Vec<_> = self.lapsed_requests(cx.deadline_time).take(room).collect();
+        let mut room = cx.rows_left();
+        let fits = |(request, _): &(Arc<ChangeRequest>, Ending)| {
+            // A request of very many teams must fit into an entry of its own.
+            let rows = (1 + NOTICE_ROWS * (1 + request.bystanders.len())).min(ROWS_MAX / 2);
+            room.checked_sub(rows).inspect(|rest| room = *rest).is_some()
+        };
+        let lapsed: Vec<_> = self.lapsed_requests(cx.deadline_time).take_while(fits).collect();
         for (request, ending) in &lapsed {
             self.lapse(cx, request, *ending, OUTDATED);
         }
@@ -167,34 +168,9 @@ impl Fleet {
             Ending::Outdated => NoticeKind::RequestOutdated,
             Ending::Expired => NoticeKind::RequestExpired,
         };
-        self.announce_request(cx, kind, request, decision.by.clone(), &decision.comment);
+        self.announce_request(cx, kind, request, decision.by.as_ref(), &decision.comment);
         let closed = ChangeRequest { change: None, decision: Some(decision), ..request.clone() };
         self.change_requests.put(cx, request.id, closed);
-    }
-
-    fn announce_request(
-        &mut self,
-        cx: &mut Context<'_>,
-        kind: NoticeKind,
-        it: &ChangeRequest,
-        actor: Option<Arc<str>>,
-        comment: &Arc<str>,
-    ) {
-        let request = Some((it.id, Arc::clone(&it.account.title)));
-        let subject = Subject::Approval { request, groups: named(&it.groups), actor, comment: Arc::clone(comment) };
-        self.announce(cx, kind, (it.team.clone(), it.groups.first().cloned()), subject);
-    }
-
-    /// Appends the audit record of an operator's step with a request.
-    fn audit_request(&mut self, cx: &mut Context<'_>, action: &'static str, it: &ChangeRequest, comment: &Arc<str>) {
-        let after = Json::object([
-            ("comment", Json::from(comment)),
-            ("groups", Json::text(it.groups.join(", "))),
-            ("requested_by", Json::from(&it.requester.actor)),
-            ("title", Json::from(&it.account.title)),
-        ]);
-        cx.audit_in(it.team.as_ref(), action, &it.id, Json::Null, after);
-        self.append_audit_record(cx);
     }
 }
 
@@ -203,8 +179,4 @@ fn groups_of(objections: Vec<Objection>) -> Vec<Arc<str>> {
     let mut groups: Vec<_> = objections.into_iter().map(|objection| objection.group).collect();
     groups.dedup();
     groups
-}
-
-fn named(groups: &[Arc<str>]) -> Vec<Arc<str>> {
-    groups.iter().take(NOTICE_GROUPS_MAX).cloned().collect()
 }

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::fleet::Fleet;
+use crate::ids::ValueId;
 use crate::proposal::{Change, Edit, PutGroup};
-use crate::records::{AgentRecord, Approval, Group, Objection, ObjectionCause, ReleaseRef, TemporaryPart};
+use crate::records::{AgentRecord, Approval, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
 
 impl Fleet {
     /// Returns the reasons why the change that has made this fleet from `before` needs approval, sorted.
@@ -38,12 +39,13 @@ impl Fleet {
                         found.extend(group.filter(is_awaited).and_then(|it| objection(it, ObjectionCause::Members)));
                     }
                 }
-                // A version or a secret reaches a group only by an edit of that group. Steering adds no release.
-                Edit::CreateVersion(_)
-                | Edit::PutSecret(_)
-                | Edit::DeleteSecret { .. }
-                | Edit::Steer { .. }
-                | Edit::PauseAll => {}
+                Edit::PutSecret(put) => {
+                    let widened = after.widened_value(&before, &put.name).map(|value| value.id);
+                    let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
+                    found.extend(users.filter_map(|it| objection(it, ObjectionCause::Secret)));
+                }
+                // A version reaches a group only by an edit of that group. Steering adds no release.
+                Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
             }
         }
         for name in edited {
@@ -61,6 +63,13 @@ impl Fleet {
             }
         }
         found.into_iter().collect()
+    }
+
+    /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.
+    pub fn widened_value(&self, before: &Self, name: &str) -> Option<&Arc<SecretValue>> {
+        let was_narrower =
+            |new: &SecretValue| before.secret_value(new.id).is_some_and(|old| old.is_narrower_than(&new.hosts));
+        self.secret_values().find(|value| *value.secret == *name && was_narrower(value))
     }
 
     /// Returns `true` if a group has objected to an undecided request that changes which agents groups select.
@@ -144,6 +153,14 @@ impl TemporaryPart {
 }
 
 impl Group {
+    /// Returns `true` if the group gives out this value of a secret, or can return to it without approval.
+    fn may_give_value(&self, id: ValueId) -> bool {
+        let mut releases = self.assigned.iter().chain(&self.settled).chain(&self.previous);
+        let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
+        releases.any(|release| release.secret_values().any(|used| used == id))
+            || temporary.any(|used| *used == Some(id))
+    }
+
     /// Returns `true` if the group is assigned files that `old` was not, as a release or as a temporary part.
     pub fn has_other_files_than(&self, old: &Self) -> bool {
         self.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))

@@ -8,7 +8,7 @@ use super::groups_of;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{
     DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX, OPEN_REQUESTS_MAX, REQUEST_EDITS_BYTES_MAX, REQUEST_OPEN_MS, REQUESTS_MAX,
-    TEXT_BYTES_MAX,
+    TEAM_REQUESTS_MAX, TEXT_BYTES_MAX,
 };
 use crate::fleet::sizes::encoded_bytes;
 use crate::fleet::{Fleet, limit_reached};
@@ -49,7 +49,7 @@ impl Command for RequestChange {
         for part in 0..parts {
             fleet.staged_edits.remove(cx, &(staged_id, part));
         }
-        let (actor, comment) = (Some(Arc::clone(cx.actor)), &self.account.comment);
+        let (actor, comment) = (Some(cx.actor), &self.account.comment);
         fleet.audit_request(cx, "change_request.open", &request, comment);
         fleet.announce_request(cx, NoticeKind::RequestOpened, &request, actor, comment);
         fleet.change_requests.put(cx, id, request);
@@ -77,10 +77,13 @@ impl RequestChange {
         check_length(&self.token, TEXT_BYTES_MAX, "id of a token")?;
         let edits = fleet.staged_edits_of(&self.change)?.into_iter().chain(&self.change.edits).cloned().collect();
         let change = Change { basis: None, staged: None, edits, emergency: None, ..self.change.clone() };
+        let is_of_team = |it: &&Arc<ChangeRequest>| cx.team.is_some() && it.requester.team.as_ref() == cx.team;
         if encoded_bytes(&change) > REQUEST_EDITS_BYTES_MAX {
             return Err(limit_reached("bytes of edits in a change request", REQUEST_EDITS_BYTES_MAX));
         } else if fleet.open_requests(cx.deadline_time).count() >= OPEN_REQUESTS_MAX {
             return Err(limit_reached("open change requests", OPEN_REQUESTS_MAX));
+        } else if fleet.open_requests(cx.deadline_time).filter(is_of_team).count() >= TEAM_REQUESTS_MAX {
+            return Err(limit_reached("open change requests of one team", TEAM_REQUESTS_MAX));
         }
         let (after, _) = fleet.try_change(&mut cx.clone(), &self.change)?;
         let groups = groups_of(after.objections(fleet, &change));
@@ -96,6 +99,7 @@ impl RequestChange {
         let newest = fleet.change_requests(None).next().map_or(0, |newest| newest.id.0);
         Ok(ChangeRequest {
             id: ChangeRequestId(cx.index.max(newest.saturating_add(1))),
+            bystanders: fleet.bystanders(team.as_ref(), &groups),
             team,
             requester: Requester {
                 actor: Arc::clone(cx.actor),

@@ -39,7 +39,10 @@ impl Fleet {
         let intent = session.intents.entry(Arc::clone(&put.name)).or_default();
         let mut group = match (&stored, &put.selector) {
             (Some(stored), _) => {
-                check_same_team(&put.name, stored.team.as_ref(), put.team.as_ref())?;
+                // The start of a rollout cannot create a group, and gives it only a version that its team can read.
+                if put.start.is_none() {
+                    check_same_team(cx, &put.name, stored.team.as_ref(), put.team.as_ref())?;
+                }
                 (**stored).clone()
             }
             (None, _) if put.start.is_some() => return Err(Rejection::UnknownGroup(Arc::clone(&put.name))),

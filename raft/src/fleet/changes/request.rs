@@ -104,7 +104,7 @@ pub struct PutGroup {
     pub name: Arc<str>,
     /// The expected revision; `Some(0)` if the group must not exist.
     pub revision: Option<u64>,
-    /// The team of a new group; `None` for that of the proposer. An existing group must have this team, if set.
+    /// The team; `None` for that of the proposer. An existing group must have it, unless `start` is set.
     pub team: Option<Arc<str>>,
     /// All teams that a group without a team admits, sorted. At most [`crate::fleet::limits::GROUP_TEAMS_MAX`].
     pub teams: Option<Vec<Arc<str>>>,

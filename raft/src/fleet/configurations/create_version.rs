@@ -19,14 +19,14 @@ use crate::fleet::{Fleet, limit_reached};
 use crate::ids::ConfigHash;
 use crate::outcome::{Rejection, StoredVersion};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{BodyMeta, Configuration, FileMeta, Synopsis, Version};
+use crate::records::{BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part};
 
 /// Creates a version of a configuration whose body is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateVersion {
     /// The configuration. It is created if it does not exist.
     pub configuration: Arc<str>,
-    /// The team of a new configuration; `None` for that of the proposer. An existing one must have this team, if set.
+    /// The team; `None` for that of the proposer. An existing configuration must have it.
     pub team: Option<Arc<str>>,
     /// The hash of all files.
     pub hash: ConfigHash,
@@ -60,7 +60,7 @@ impl CreateVersion {
         check_limits(self)?;
         let stored = fleet.configurations.get(&self.configuration).cloned();
         if let Some(stored) = &stored {
-            check_same_team(&stored.name, stored.team.as_ref(), self.team.as_ref())?;
+            check_same_team(cx, &stored.name, stored.team.as_ref(), self.team.as_ref())?;
         }
         if let Some(stored) = &stored
             && let Some(version) = newest_version(stored).filter(|v| v.hash == self.hash)
@@ -76,12 +76,13 @@ impl CreateVersion {
             None if fleet.configurations.len() >= CONFIGURATIONS_MAX => {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
-            None => Configuration {
-                name: Arc::clone(&self.configuration),
-                team: fleet.owner_of_new(cx, self.team.as_ref())?,
-                versions: Vec::new(),
-                newest: 0,
-            },
+            None => {
+                let (name, team) = (Arc::clone(&self.configuration), fleet.owner_of_new(cx, self.team.as_ref())?);
+                if team.as_ref().is_some_and(|team| is_reserved_for_others(&name, team)) {
+                    return Err(Rejection::NameTaken(name));
+                }
+                Configuration { name, team, versions: Vec::new(), newest: 0 }
+            }
         };
         let number = next_number(&configuration)?;
         let version = Arc::new(Version {
@@ -105,6 +106,11 @@ impl CreateVersion {
         fleet.put_configuration(cx, configuration);
         Ok(StoredVersion { version, created: true })
     }
+}
+
+/// Returns `true` if a name is that of the debug part of another team, or of the groups without a team.
+fn is_reserved_for_others(name: &str, team: &str) -> bool {
+    name.split('.').next() == Some(DEBUG_PART) && name != debug_part(Some(team))
 }
 
 fn newest_version(configuration: &Configuration) -> Option<&Arc<Version>> {

@@ -21,8 +21,8 @@ pub struct PutNotification {
     pub name: Arc<str>,
     /// The [`Notification::revision`] that the proposer has seen. The proposal is rejected if there is another one.
     pub replaces: Option<u64>,
-    /// The settings, at most [`NOTIFICATION_BYTES_MAX`] bytes. Without a team, they keep the stored one, or get that of
-    /// the proposer.
+    /// The settings, at most [`NOTIFICATION_BYTES_MAX`] bytes. Without a team, they get that of the proposer. An
+    /// existing notification must have that team.
     pub settings: NotificationSettings,
 }
 
@@ -36,10 +36,10 @@ impl Command for PutNotification {
         check_length(name, KEY_BYTES_MAX, "name of a notification")?;
         let stored = fleet.notification(name).cloned();
         let before = stored.as_ref().map(|stored| &stored.settings);
-        let team = match before {
-            Some(it) => check_same_team(name, it.team.as_ref(), settings.team.as_ref()).map(|()| it.team.clone())?,
-            None => fleet.owner_of_new(cx, settings.team.as_ref())?,
-        };
+        if let Some(before) = before {
+            check_same_team(cx, name, before.team.as_ref(), settings.team.as_ref())?;
+        }
+        let team = fleet.owner_of_new(cx, settings.team.as_ref())?;
         let settings = &NotificationSettings { team, ..settings.clone() };
         let is_usable = |group: &Arc<Group>| settings.team.is_none() || settings.team == group.team;
         let new_group = settings.group.as_ref().filter(|_| before.is_none_or(|it| it.group != settings.group));

@@ -100,13 +100,13 @@ declare::tables! {
     /// A notification.
     39 notifications: Table<Notification> as Notification(name: Arc<str>), parts: 2, user_data: "notifications";
     /// An event that waits for its delivery.
-    40 notices: Table<Notice> as Notice(seq: u64), parts: 1;
+    40 notices: Table<Notice> as Notice(seq: u64), parts: 11;
     /// The counters of the notices.
     41 outbox: Single<Outbox> as Outbox, parts: 5;
     /// A loss of data that has been announced and has not ended.
     42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
     /// A change request.
-    43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 200;
+    43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 240;
     /// The credential of an agent, or its revocation.
     60 credentials: Table<Credential> as Credential(agent: InstanceUid), parts: 1, user_data: "credentials of agents";
     /// An enrollment rule.

@@ -97,13 +97,19 @@ impl Fleet {
     }
 }
 
-/// Rejects a proposal that names another team than the one that the existing object `name` has.
+/// Rejects a put of the existing object `name`, unless the proposal or its proposer has the team of that object. Teams
+/// share their names, so a proposer without a team may mean a new object, and must not write into that of a team.
 pub(super) fn check_same_team(
+    cx: &Context<'_>,
     name: &Arc<str>,
     stored: Option<&Arc<str>>,
     named: Option<&Arc<str>>,
 ) -> Result<(), Rejection> {
-    if named.is_none() || named == stored { Ok(()) } else { Err(Rejection::TeamIsFixed(Arc::clone(name))) }
+    match (stored, named.or(cx.team)) {
+        (stored, meant) if stored == meant => Ok(()),
+        (Some(team), None) => Err(Rejection::TeamNotNamed(Arc::clone(name), Arc::clone(team))),
+        (_, _) => Err(Rejection::TeamIsFixed(Arc::clone(name))),
+    }
 }
 
 /// Lets an agent whose team differs from that in `before` start afresh, so that no way back leads out of its team.

@@ -162,6 +162,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_by: None,
         team: None,
         owner: None,
+        creator: None,
     };
     let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();
     let after = r#"{"expires_at_ms":2,"name":"ann","owner":null,"role":"operator"}"#;

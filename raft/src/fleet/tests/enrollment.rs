@@ -215,6 +215,7 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             created_by: None,
             team: None,
             owner: None,
+            creator: None,
         },
     })
 }

@@ -221,7 +221,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None, creator: None },
             })
         ),
     ]
@@ -261,7 +261,7 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::CreateToken(CreateToken {
-                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None },
+                token: Token { id, name, role, hash: [hash; 32], created_at: WallTime::from_ms(5), expires_at: expires_at.map(DeadlineTime::from_ms), expires_at_wall: None, created_by: None, team: None, owner: None, creator: None },
             })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
@@ -298,6 +298,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         3 => nodes().boxed(),
         2 => configurations().boxed(),
         4 => changes::changes().boxed(),
+        3 => changes::approvals().boxed(),
         5 => dispatches().boxed(),
         2 => cleanup().boxed(),
         3 => changes::rollouts().boxed(),

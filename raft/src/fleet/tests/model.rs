@@ -5,6 +5,7 @@
 //! - Fences, the numbers that order the owners of a session, never decrease.
 
 mod aims;
+mod approval;
 mod cluster;
 mod groups;
 
@@ -51,6 +52,7 @@ impl CheckedLog {
         check_agents(&before, &self.fleet, &applied, entry);
         check_deliveries(&before, &self.fleet, &applied);
         groups::check(&before, &self.fleet, &applied);
+        approval::check(&before, &self.fleet, &applied, entry);
         check_audit(&before, &self.fleet, &applied, entry);
         cluster::check(&before, &self.fleet, &applied);
         applied
@@ -135,6 +137,10 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     normalized.audit_head = before.audit_head.clone();
     normalized.idempotency_keys = before.idempotency_keys.clone();
     normalized.derived.idempotency_order = before.derived.idempotency_order.clone();
+    if approval::has_only_lapses(before, after) {
+        normalized.change_requests = before.change_requests.clone();
+        (normalized.notices, normalized.outbox) = (before.notices.clone(), before.outbox.clone());
+    }
     let key = entry.origin.idempotency.as_ref().map(|idempotency| &idempotency.key);
     let repeated = key.is_some_and(|key| before.idempotency_keys.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
@@ -156,11 +162,13 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
     // A change leaves one record for each edit that changes something, even if a later edit undoes that.
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
-        if change.now.is_some() || change.expected_drop.is_some()
+        if change.now.is_some() || change.expected_drop.is_some() || change.emergency.is_some()
             || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
     // An approval leaves its own record before those of its change.
     let is_approval = matches!(applied.outcome, Outcome::Decided(crate::records::Ending::Applied));
-    let count = if may_leave_more || is_approval { records.len().min(expected) } else { records.len() };
+    // The teams that do not see a request get records of their own.
+    let has_excerpts = after.change_requests(None).any(|request| !request.bystanders.is_empty());
+    let count = if may_leave_more || is_approval || has_excerpts { records.len().min(expected) } else { records.len() };
     assert_eq!(count, expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);

@@ -7,7 +7,7 @@ use ampora_time::FleetTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
-use super::generate::changes::{changes, reports, rollouts};
+use super::generate::changes::{approvals, changes, reports, rollouts};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::notifications::{first_keyring, settings};
@@ -86,10 +86,9 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 16] = [
+const UNCOUNTED_KINDS: [&str; 14] = [
     "ByOperator",
     "ChangeRegion",
-    "DecideRequest",
     "DeleteEnrollmentRule",
     "DeleteTeam",
     "IssueCredential",
@@ -99,7 +98,6 @@ const UNCOUNTED_KINDS: [&str; 16] = [
     "PutAuthority",
     "PutEnrollmentRule",
     "PutTeam",
-    "RequestChange",
     "ResetCredential",
     "RevokeAgents",
     "StreamLogs",
@@ -168,8 +166,8 @@ fn any_log_preserves_the_invariants() {
 /// Random logs of all kinds contain few changes, so this test draws only those, with steps of rollouts and reports.
 #[test]
 fn any_order_of_changes_preserves_the_invariants() {
-    let by_operator = changes().prop_map(|change| change.by_operator("".into()));
-    let logs = prop::collection::vec(prop_oneof![3 => by_operator, 2 => rollouts(), 1 => reports()], 1..50);
+    let by_operator = prop_oneof![2 => changes(), 1 => approvals()].prop_map(|change| change.by_operator("".into()));
+    let logs = prop::collection::vec(prop_oneof![4 => by_operator, 2 => rollouts(), 1 => reports()], 1..50);
     let config = Config { cases: 60, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let result = TestRunner::new_with_rng(config, rng).run(&logs, |proposals| {

@@ -144,6 +144,7 @@ fn tokens_created_by_other_nodes_are_removed() {
                 created_by: None,
                 team: None,
                 owner: None,
+                creator: None,
             },
         })
     };

@@ -65,6 +65,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         role: if is_change && operator.is_some() { Role::Operator } else { Role::Viewer },
         actor: actor_name(operator, &name),
         person: None,
+        responsible: None,
         token: format!("{TOKEN_PREFIX}{name}").into(),
         team: None,
         credential: Credential::Region,

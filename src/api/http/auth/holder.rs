@@ -40,6 +40,7 @@ impl Holder {
         let caller = Caller {
             actor: Arc::clone(person.name.text()),
             person: Some(person.name.clone()),
+            responsible: Some(person.name.clone()),
             token: Arc::clone(&person.id),
             role: binding.role,
             team: binding.team.clone(),
@@ -52,6 +53,7 @@ impl Holder {
         let caller = Caller {
             actor: Arc::clone(token.owner.as_ref().map_or(&token.name, |owner| owner.text())),
             person: token.owner.clone(),
+            responsible: token.owner.as_ref().or(token.creator.as_ref()).cloned(),
             token: Arc::clone(&token.id),
             role: token.role,
             team: token.team.clone(),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use ampora_base::telemetry::log_limiter::LogLimiter;
 use ampora_oidc::{Claims, Issuers, Jwt, Moment, OidcError, Refusal};
-use ampora_raft::records::RoleBinding;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{Person, PersonName, RoleBinding};
 use ampora_regions::error::printable;
 
 use super::ticket::wait_anonymously;
@@ -65,12 +66,21 @@ impl VerifiedJwt {
         Some(Caller {
             actor: printable(&subject[..subject.floor_char_boundary(ACTOR_BYTES_MAX)]).into(),
             person: None,
+            // GitLab names the person who has started a job.
+            responsible: claims.text("user_email").and_then(PersonName::parse).or_else(|| person_name(&fleet, claims)),
             token: format!("binding:{}", binding.name).into(),
             role: binding.role,
             team: binding.team.clone(),
             credential: Credential::Jwt,
         })
     }
+}
+
+/// Returns the name that the subject of some claims has as a person, or would get by signing in.
+pub(crate) fn person_name(fleet: &Fleet, claims: &Claims) -> Option<PersonName> {
+    fleet.person(&Person::id_of(claims.issuer(), claims.subject())).map(|known| known.name.clone()).or_else(|| {
+        ["email", "preferred_username", "sub"].into_iter().find_map(|claim| PersonName::parse(claims.text(claim)?))
+    })
 }
 
 /// Reads the clocks for a verification.

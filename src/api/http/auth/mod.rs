@@ -48,6 +48,9 @@ pub struct Caller {
     pub actor: Arc<str>,
     /// The person as whom the caller counts, whichever credential is used; `None` for a program or another cluster.
     pub person: Option<PersonName>,
+    /// That person, or else the one who is known to be behind the program: the creator of its token, or the person whom
+    /// its JWT names. This person cannot approve the caller's requests.
+    pub responsible: Option<PersonName>,
     /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
     pub token: Arc<str>,
     /// The role.

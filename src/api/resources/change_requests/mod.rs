@@ -51,7 +51,7 @@ fn routes() -> Vec<Route> {
                  the stored change is made. If something on which it depends has changed, the request is outdated.",
             )
             .optional_body()
-            .errors(&[Code::OwnChange]),
+            .errors(&[Code::OwnChange, Code::PersonRequired]),
         answering(Route::write(REJECT_CHANGE_REQUEST, OPERATOR, reject), "Logs must stay in the EU")
             .description("Until the request expires or is withdrawn, repeating its change opens no other."),
         answering(Route::write(WITHDRAW_CHANGE_REQUEST, OPERATOR, withdraw), "Wrong group")

@@ -4,11 +4,12 @@ mod destinations;
 mod teams;
 mod ways_around;
 
-use ampora_raft::fleet::limits::{REQUEST_KEPT_MS, REQUEST_OPEN_MS};
+use ampora_raft::fleet::limits::{NOTICE_GROUPS_MAX, REQUEST_KEPT_MS, REQUEST_OPEN_MS};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{PutToken, Retention};
-use ampora_raft::records::{ConfigStatus, PersonName, Role, Token};
+use ampora_raft::records::{ConfigStatus, PersonName, Role, Subject, Token};
 use ampora_raft::rows::{Row, RowKey};
+use ampora_test_kit::TestProvider;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -179,8 +180,8 @@ async fn only_another_person_who_could_make_the_change_approves() {
     for (token, code) in [
         ("mara", "own_change"),
         ("mara-2", "own_change"),
-        ("operator", "forbidden"),
-        ("admin", "forbidden"),
+        ("operator", "person_required"),
+        ("admin", "person_required"),
         ("vera", "forbidden"),
     ] {
         site.answer(token, "approve", &request).await.problem(403, code);
@@ -200,6 +201,51 @@ async fn a_token_made_by_a_token_counts_as_the_same_person() {
     let made = site.call("mara-admin", "POST /tokens", json!({"name": "jonas", "role": "operator"})).await.ok(201);
     let token = made["token"].as_str().unwrap().strip_prefix("amp_").unwrap();
     site.answer(token, "approve", &site.request("PUT /groups/prod", version(3)).await).await.problem(403, "own_change");
+}
+
+#[tokio::test]
+async fn nobody_approves_the_request_of_a_token_that_they_have_created() {
+    let site = Site::new("always").await;
+    site.add_person("mara-admin", "mara", Role::Admin, None);
+    let mut token = "mara-admin".to_owned();
+    for _ in 0..2 {
+        let made = site.call(&token, "POST /tokens", json!({"name": "jonas", "role": "admin", "owner": null})).await;
+        token = made.ok(201)["token"].as_str().unwrap().replacen("amp_", "", 1);
+    }
+    let request = site.call(&token, "PUT /groups/prod", version(3)).await.ok(202);
+    site.answer("mara", "approve", &request).await.problem(403, "own_change");
+    site.answer("jonas", "approve", &request).await.ok(200);
+}
+
+#[tokio::test]
+async fn nobody_approves_the_request_of_a_jwt_that_names_them() {
+    let (site, issuer) = (Site::new("always").await, TestProvider::start());
+    let binding = json!({"issuer": issuer.url, "audience": "fleet", "claims": {"project_id": "7"}, "role": "operator"});
+    site.app.put_binding("deploy", &binding).await.ok(201);
+    for (claim, number) in [("user_email", 1), ("preferred_username", 3)] {
+        let jwt = issuer.jwt(&json!({"sub": "job", "aud": "fleet", "project_id": 7, claim: "Mara"}));
+        let put =
+            site.app.request(Method::PUT, "/api/v1/groups/prod").header("authorization", &format!("Bearer {jwt}"));
+        let request = put.json(&version(number)).send().await.ok(202);
+        site.answer("mara", "approve", &request).await.problem(403, "own_change");
+    }
+}
+
+#[tokio::test]
+async fn a_notification_hears_of_its_group_among_many() {
+    let site = Site::new("always").await;
+    for n in 0..=NOTICE_GROUPS_MAX {
+        let configuration = json!({"name": "edge", "version": 2});
+        let group = json!({"selector": format!("env=g{n}"), "approval": "always", "configuration": configuration});
+        site.make(&format!("PUT /groups/g{n}"), group).await;
+    }
+    site.call("admin", "PUT /notifications/chat", json!({"url": "https://chat.example", "group": "prod"}))
+        .await
+        .ok(201);
+    site.request("POST /configurations/edge/rollout", json!({})).await;
+    let fleet = site.app.memory.view().fleet;
+    let notice = fleet.backlog(fleet.notification("chat").unwrap()).next().unwrap();
+    assert!(matches!(notice.subject, Subject::Approval { omitted: 1, .. }), "{notice:?}");
 }
 
 #[tokio::test]

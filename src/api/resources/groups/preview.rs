@@ -81,6 +81,9 @@ async fn of_change(
     put: PutGroup,
     page: PreviewPage,
 ) -> Result<(View, Effect, Preview), Problem> {
+    // A preview writes nothing, so it need not name the team of the group.
+    let team = api.backend.view().fleet.group(&put.name).and_then(|group| group.team.clone());
+    let put = PutGroup { team, ..put };
     let origin = Origin {
         actor: Arc::from("preview"),
         team: reader.caller.team.clone(),

@@ -2,8 +2,8 @@
 
 mod other_rollouts;
 
-use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::Step;
+use ampora_raft::ids::{InstanceUid, KeyId};
+use ampora_raft::proposal::{PutKeyring, Step};
 use ampora_raft::records::ConfigStatus;
 use ampora_raft::rows::Row;
 use http::Method;
@@ -60,6 +60,20 @@ fn effect(answer: &Value) -> Value {
     let mut effect = answer["effect"].clone();
     effect["starts"].as_array_mut().unwrap().iter_mut().for_each(|start| start["to"]["hash"] = Value::Null);
     effect
+}
+
+#[tokio::test]
+async fn a_node_without_the_key_says_that_it_cannot_offer_a_secret() {
+    let (app, _) = app().await;
+    app.upload_version("prod", &format!("{EXPORTER}    timeout: 9s\n")).await;
+    let warns = async || {
+        let put = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&json!({"configuration": {"name": "prod"}}));
+        put.send().await.ok(200)["effect"]["notes"].to_string().contains("lacks the secrets key")
+    };
+    assert!(!warns().await);
+    let keyring = app.memory.view().fleet.keyring().clone();
+    app.apply(PutKeyring { replaces: keyring.key, key: KeyId([9; 16]), data_keys: keyring.data_keys.clone() }.into());
+    assert!(warns().await);
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ampora_oidc::{Attempt, Claims, Issuers, RelyingParty};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::proposal::SignInPerson;
-use ampora_raft::records::{BrowserChange, BrowserSession, Person, PersonName};
+use ampora_raft::records::{BrowserChange, BrowserSession, Person};
 use ampora_regions::error::printable;
 use ampora_rest::session::{self as rest, BEGIN_SIGN_IN, NewAttempt, Provider, ProviderAnswer, SHOW_PROVIDER};
 use ampora_time::WallTime;
@@ -21,7 +21,7 @@ use serde_json::json;
 use super::{ANONYMOUS_BODY_ERRORS, SESSION_LIFETIME_MS, is_outage, issue_ticket, read_anonymous_body};
 use crate::Api;
 use crate::http::auth::holder::Holder;
-use crate::http::auth::jwt::{ask_issuer, log_refusal, moment, unbound};
+use crate::http::auth::jwt::{ask_issuer, log_refusal, moment, person_name, unbound};
 use crate::http::auth::sessions::{Author, SessionScope};
 use crate::http::auth::ticket::Ticket;
 use crate::http::auth::{self, Access, unauthenticated};
@@ -122,10 +122,7 @@ async fn start_session(api: &Api, author: &Author, person: Person, is_known: boo
 
 /// Builds the record of a person. It keeps only the claims that a binding asks for.
 fn describe_person(fleet: &Fleet, claims: &Claims, signed_in_at: WallTime) -> Option<Person> {
-    let id = Person::id_of(claims.issuer(), claims.subject());
-    let name = fleet.person(&id).map(|known| known.name.clone()).or_else(|| {
-        ["email", "preferred_username", "sub"].into_iter().find_map(|claim| PersonName::parse(claims.text(claim)?))
-    })?;
+    let (id, name) = (Person::id_of(claims.issuer(), claims.subject()), person_name(fleet, claims)?);
     let issuer = Arc::<str>::from(claims.issuer());
     let bindings = fleet.role_bindings(None).filter(|binding| binding.issuer == issuer && binding.audience.is_none());
     let asked_for = bindings.flat_map(|binding| &binding.claims);

@@ -90,6 +90,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         expires_at_wall: expiry.wall_time,
         created_by: None,
         owner,
+        creator: write.caller.responsible.clone(),
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);

@@ -89,6 +89,30 @@ async fn a_team_reads_a_configuration_without_a_team_but_cannot_change_it() {
 }
 
 #[tokio::test]
+async fn a_caller_without_a_team_writes_into_the_object_of_a_team_only_by_naming_it() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let (version, group) = (json!({"files": [{"body": "a: 1\n"}]}), json!({"selector": "a=b"}));
+    let receiver = json!({"url": "https://chat.example"});
+    let write = |method, path: &str, body: &Value| app.as_admin(method, path).json(body).send();
+    for (kind, body) in [("configurations", &version), ("groups", &group), ("notifications", &receiver)] {
+        let path = format!("/{kind}/squatted");
+        send(&app, OURS, Method::PUT, &path, body.clone()).await;
+        write(Method::PUT, &path, body).await.problem(409, "name_taken");
+        if kind != "notifications" {
+            // The object equals the declared one, so nothing would have to be written.
+            write(Method::POST, "/apply", &json!({kind: {"squatted": body}})).await.problem(409, "name_taken");
+            let result = send(&app, OURS, Method::POST, "/apply", json!({kind: {"squatted": body}})).await;
+            assert_eq!(result["unchanged"], 1);
+        }
+        let mut named = body.clone();
+        named["team"] = json!(OURS);
+        write(Method::PUT, &path, &named).await.ok(200);
+    }
+    write(Method::PUT, "/groups/squatted", &json!({"variables": {"key": "mine"}})).await.problem(409, "name_taken");
+    read(&app, "admin", "/groups/squatted/preview?priority=3").await;
+}
+
+#[tokio::test]
 async fn protected_metrics_refuse_a_team() {
     let settings = Settings { metrics_need_token: true, ..Settings::default() };
     let app = TestApp::with_backend(&TwoTeams::without_objects().await.memory, settings);
@@ -98,7 +122,7 @@ async fn protected_metrics_refuse_a_team() {
 #[tokio::test]
 async fn a_team_sees_in_its_audit_what_an_administrator_did_to_its_objects() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
-    send(&app, "admin", Method::PUT, &format!("/groups/{OURS}"), json!({"priority": 5})).await;
+    send(&app, "admin", Method::PUT, &format!("/groups/{OURS}"), json!({"priority": 5, "team": OURS})).await;
     let newest = &read(&app, OURS, "/audit").await["items"][0];
     assert_eq!((&newest["actor"], &newest["action"]), (&json!("admin"), &json!("group.put")));
 }
@@ -124,9 +148,9 @@ async fn the_notification_of_a_team_gets_only_its_events() {
         app.request(Method::PUT, &format!("/api/v1/notifications/{OURS}")).role(token).json(&body).send()
     };
     for token in [OURS, "admin"] {
-        put(token, json!({"group": THEIRS})).await.problem(404, "group_not_found");
+        put(token, json!({"group": THEIRS, "team": OURS})).await.problem(404, "group_not_found");
         put(token, json!({"team": THEIRS})).await.problem(422, "validation_failed");
-        assert_eq!(put(token, json!({"group": OURS})).await.ok(200)["team"], OURS);
+        assert_eq!(put(token, json!({"group": OURS, "team": OURS})).await.ok(200)["team"], OURS);
     }
 }
 

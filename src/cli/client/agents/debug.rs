@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_raft::records::{DEBUG_PART, debug_part};
 use ampora_rest::agents::SHOW_AGENT;
 use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
 use ampora_rest::groups::{PUT_GROUP, Part, PutGroup, SHOW_GROUP};
@@ -19,8 +20,7 @@ use crate::client::problem::Refusal;
 use crate::client::times::parse_seconds;
 use crate::client::{ClientError, CommandContext};
 
-/// The configuration that the command creates, unless it exists. Each team has its own, whose name ends with the team.
-const DEFAULT_PART: &str = "debug-logs";
+/// The content of the default part, which the command creates unless it exists.
 const DEFAULT_FILE: &str = "service:\n  telemetry:\n    logs:\n      level: debug\n";
 
 /// Arguments of `agents debug`.
@@ -33,7 +33,7 @@ pub struct DebugArgs {
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_seconds, default_value = "30m")]
     seconds: u64,
     /// Configuration to add, whose values override those of the group; the default one is created if necessary
-    #[arg(long, value_name = "NAME", value_parser = parse_name, default_value = DEFAULT_PART)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name, default_value = DEBUG_PART)]
     part: String,
     /// Remove the part now
     #[arg(long, conflicts_with = "seconds")]
@@ -48,9 +48,8 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
         agent.group.ok_or_else(|| CliError::Failed(format!("{name} is in no group, so it has no configuration")))?;
     let group = client.call(SHOW_GROUP.at([&*group])).await?.body;
     let selector = Some(format!("name=\"{}\"", agent.name.replace('\\', "\\\\").replace('"', "\\\"")));
-    let is_default = args.part == DEFAULT_PART;
-    let team = group.team.filter(|_| is_default);
-    let part = team.as_ref().map_or(args.part, |team| format!("{DEFAULT_PART}.{team}"));
+    let is_default = args.part == DEBUG_PART;
+    let part = if is_default { debug_part(group.team.as_deref()) } else { args.part };
     let part = Part { name: part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
     let mut parts = group.parts;
     let text = if args.end {
@@ -60,13 +59,13 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
         format!("{name} loses {}", part.name)
     } else {
         if is_default {
-            create_default_part(context, &part.name, team).await?;
+            create_default_part(context, &part.name, group.team.clone()).await?;
         }
         let text = format!("{name} gets {} until {}", part.name, part.until.as_deref().unwrap_or_default());
         parts = with_parts(parts, vec![part]);
         text
     };
-    let body = PutGroup { parts: Some(parts), ..PutGroup::default() };
+    let body = PutGroup { parts: Some(parts), team: group.team, ..PutGroup::default() };
     let reply = client.call(PUT_GROUP.at([&*group.name]).at_revision(Some(group.revision)).body(&body)).await?;
     if context.output.is_human_readable() {
         return crate::print(&format!("{text}\n{}", effect::optional_text(reply.body.effect.as_ref(), Run::Real)));

@@ -28,6 +28,7 @@ fn admin_token(id: &str, team: Option<&str>) -> Proposal {
         expires_at_wall: None,
         created_by: None,
         owner: None,
+        creator: None,
     };
     CreateToken { token }.into()
 }
@@ -129,6 +130,8 @@ fn a_team_cannot_touch_what_belongs_to_others() {
         (CancelDispatch { dispatch: restart }.into(), Rejection::UnknownDispatch(restart)),
         (version_of("theirs").into(), Rejection::NameTaken("theirs".into())),
         (version_of("edge").into(), Rejection::OutsideTeam),
+        (version_of("debug-logs").into(), Rejection::NameTaken("debug-logs".into())),
+        (version_of("debug-logs.web").into(), Rejection::NameTaken("debug-logs.web".into())),
         (DeleteConfiguration { name: "edge".into() }.into(), Rejection::OutsideTeam),
         (admin_token("x", Some("web")), Rejection::UnknownTeam("web".into())),
         (DeleteToken { id: "w".into() }.into(), Rejection::UnknownToken("w".into())),
@@ -142,6 +145,19 @@ fn a_team_cannot_touch_what_belongs_to_others() {
         assert_eq!(tried.outcome.check(), Err(rejection.clone()), "{text}");
         assert_eq!(log.as_team("pay", proposal.by_operator("".into())), Err(rejection), "{text}");
     }
+}
+
+#[test]
+fn a_put_without_a_team_does_not_land_in_the_object_of_one() {
+    let mut log = Log::with_teams();
+    let version = version_of("debug-logs.pay");
+    log.as_team("pay", version.clone()).unwrap();
+    let unnamed = |name: &str| Err(Rejection::TeamNotNamed(name.into(), "pay".into()));
+    assert_eq!(log.outcome(version.clone().into()).check(), unnamed("debug-logs.pay"));
+    assert_eq!(log.outcome(Edit::PutGroup(own_group("pay", 3)).into()).check(), unnamed("pay"));
+    let team = Some(Arc::from("pay"));
+    log.outcome(CreateVersion { team: team.clone(), ..version }.into()).check().unwrap();
+    log.put(PutGroup { team, ..own_group("pay", 3) }).unwrap();
 }
 
 #[test]

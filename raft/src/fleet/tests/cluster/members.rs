@@ -158,6 +158,7 @@ fn removing_a_node_removes_its_token() {
                 created_by: None,
                 team: None,
                 owner: None,
+                creator: None,
             },
         })
     };

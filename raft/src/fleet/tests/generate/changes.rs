@@ -2,13 +2,14 @@
 
 use super::*;
 use crate::fleet::tests::changes::canary_plan;
+use crate::ids::ChangeRequestId;
 use crate::proposal::{
-    Arrival, Change, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts, PutRolloutRules, Rendered,
-    RolloutCommand, RolloutMove, StageEdits, Start, Step,
+    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts,
+    PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
-    ExpectedDrop, Gate, GateAction, LabelUse, Part, Progress, RolloutRules, Source, StagedPlan, TemporaryPart,
-    Variables,
+    Account, Approval, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules, Source,
+    StagedPlan, TemporaryPart, Variables,
 };
 
 fn name() -> impl Strategy<Value = Arc<str>> {
@@ -129,6 +130,31 @@ pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
         ),
         1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),
         1 => text().prop_map(|name| DeleteConfiguration { name }.into()),
+    ]
+}
+
+/// Generates changes that set a group's approval, also as an emergency, and requests of changes with their answers.
+pub(in crate::fleet::tests) fn approvals() -> impl Strategy<Value = Proposal> {
+    let set_approval = || {
+        let approval = prop::sample::select(vec![Approval::None, Approval::Destinations, Approval::Always]);
+        (name(), approval).prop_map(|(name, approval)| {
+            Edit::PutGroup(PutGroup { name, approval: Some(approval), ..PutGroup::default() })
+        })
+    };
+    let person = || "[ab]".prop_map(|name| PersonName::parse(&name).unwrap());
+    let answer =
+        prop_oneof![3 => person().prop_map(Answer::Approve), 1 => Just(Answer::Reject), 1 => Just(Answer::Withdraw)];
+    let edits = vec(prop_oneof![3 => edit(), 1 => set_approval()], 1..3);
+    prop_oneof![
+        2 => (set_approval(), option::weighted(0.2, text()))
+            .prop_map(|(edit, emergency)| Change { emergency, ..edit.into() }.into()),
+        4 => (edits, option::of(person()), text()).prop_map(|(edits, person, comment)| {
+            let change = Change { edits, ..Change::default() };
+            let account = Account { fingerprint: change.fingerprint(None), comment, ..Account::default() };
+            RequestChange { change, account, person, token: "a".into() }.into()
+        }),
+        3 => (number().prop_map(ChangeRequestId), answer, text())
+            .prop_map(|(id, answer, comment)| DecideRequest { id, answer, comment }.into()),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Rewrites randomly generated proposals so that they refer to objects that exist in the fleet and are not rejected.
 
 use super::*;
+use crate::proposal::Change;
 use crate::records::Part;
 
 /// Sets the proposal's epoch to the node's current one, and each mark's fence to that of the agent's session.
@@ -65,14 +66,16 @@ fn aim_report(uid: InstanceUid, update: &mut AgentUpdate, fleet: &Fleet) {
     }
 }
 
-/// Makes a change or a move refer to an open rollout, and to a configuration that exists.
+/// Makes a change or a move refer to an open rollout and a stored configuration, and an answer to the newest request.
 pub(super) fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     let mut open = fleet.open_rollouts();
     if let Proposal::MoveRollouts(proposal) = proposal {
         for (it, open) in proposal.moves.iter_mut().zip(open) {
             (it.rollout, it.revision, it.failures_seen) = (open.id, open.revision, open.failures_seen);
         }
-    } else if let Proposal::Change(change) = proposal {
+    } else if let Proposal::DecideRequest(decision) = proposal {
+        decision.id = fleet.change_requests(None).next().map_or(decision.id, |newest| newest.id);
+    } else if let Some(change) = change_of(proposal) {
         let open = open.next().map(|open| open.id);
         change.replaces = change.replaces.iter().filter_map(|_| open).collect();
         for edit in &mut change.edits {
@@ -88,6 +91,14 @@ pub(super) fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
         for (ended, (group, part)) in moves.ended.iter_mut().zip(stored) {
             (ended.group, ended.part) = (Arc::clone(group), Arc::clone(part));
         }
+    }
+}
+
+fn change_of(proposal: &mut Proposal) -> Option<&mut Change> {
+    match proposal {
+        Proposal::Change(change) => Some(change),
+        Proposal::RequestChange(request) => Some(&mut request.change),
+        _ => None,
     }
 }
 

@@ -39,3 +39,29 @@ async fn a_part_with_a_selector_neither_hides_a_host_nor_spreads_one() {
     site.approved("PUT /groups/prod", json!({"parts": [part("bad", "name=host-1")]})).await;
     site.request("PUT /groups/prod", json!({"parts": [part("bad", "*")]})).await;
 }
+
+#[tokio::test]
+async fn a_request_names_a_proxy_that_comes_from_a_variable() {
+    for approval in ["always", "destinations"] {
+        let site = Site::new(approval).await;
+        let text = sending_to("${ampora:host}")
+            .replace("}'}", "}', proxy_url: '${ampora:proxy}', tls: {ca_file: '${ampora:ca}'}}");
+        site.app.upload_version("edge", &text).await;
+        let with = |name: &str| {
+            let (host, proxy) = (format!("{name}.example"), format!("http://ada:hunter2@proxy.{name}.example"));
+            json!({"configuration": {"name": "edge"}, "variables": {"host": host, "proxy": proxy, "ca": name}})
+        };
+        site.approved("PUT /groups/prod", with("a")).await;
+        site.settle();
+        let request = site.request("PUT /groups/prod", with("b")).await;
+        let sentences = [
+            ("Agents of prod may send data to a new place.", "The change sets exporters::otlp::tls::ca_file."),
+            ("Agents of prod may send data to proxy.b.example:80.", "The change sets exporters::otlp::proxy_url."),
+            ("2 agents will send logs to b.example:443.", "The host is new to them."),
+        ];
+        for (index, (text, detail)) in sentences.into_iter().enumerate() {
+            assert_eq!(request["consequences"][index], json!({"kind": "destination", "text": text, "detail": detail}));
+        }
+        assert!(!request.to_string().contains("hunter2"));
+    }
+}

@@ -207,6 +207,29 @@ async fn a_new_value_of_a_secret_is_held_and_never_shown() {
 }
 
 #[tokio::test]
+async fn further_hosts_of_a_secret_are_held() {
+    for approval in BOTH {
+        let site = Site::new(approval).await;
+        let with = |hosts: &[&str]| json!({"value": "first value", "hosts": hosts});
+        site.make("PUT /secrets/key", with(&["a.example"])).await;
+        site.make("PUT /secrets/key", with(&["a.example", "b.example"])).await;
+        let text = sending_to("a.example").replace("a.example'", "a.example', headers: {key: '${ampora:secret.key}'}");
+        site.app.upload_version("edge", &text).await;
+        site.approved("PUT /groups/prod", version(4)).await;
+        site.settle();
+        site.make("PUT /secrets/key", with(&["a.example"])).await;
+        let request = site.request("PUT /secrets/key", with(&["a.example", "c.example"])).await;
+        assert_eq!(request["title"], "The secret key may go to further hosts");
+
+        // Going back to the release with the secret needs no approval.
+        site.approved("PUT /groups/prod", version(3)).await;
+        site.settle();
+        site.approved("PUT /secrets/key", with(&[])).await;
+        assert_eq!(site.app.get("/secrets/key").await.ok(200)["hosts"], json!([]));
+    }
+}
+
+#[tokio::test]
 async fn pausing_and_going_back_one_release_are_free_but_lifting_is_not() {
     let site = Site::new("always").await;
     site.make("POST /groups/prod/revert?to=1", Value::Null).await;
