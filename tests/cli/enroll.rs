@@ -150,6 +150,10 @@ fn a_refusal_says_why_and_leaves_no_files() {
     let new = host.enroll("--new-identity", &token);
     assert!(new != uid && is_served(&node, new, &host.read(SECRET)));
     assert_eq!(host.read("supervisor-store/persistent_state.yaml"), "", "the supervisor would prefer that uid");
+
+    // That run was interrupted just before its end.
+    host.write(PENDING, &host.read(SECRET));
+    assert_eq!((host.enroll("--new-identity", &token), uses(&node)), (new, json!(2)));
 }
 
 #[test]

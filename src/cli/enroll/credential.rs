@@ -101,14 +101,14 @@ impl CredentialFiles {
 
     /// Returns the credential that an earlier run has stored.
     pub(super) fn current(&self, file: &SupervisorFile<'_>) -> Result<Option<Identity>, EnrollError> {
-        let certificate =
-            files::read(&self.path(CERTIFICATE))?.filter(|_| file.uses_certificate(&self.path(CERTIFICATE)));
+        let certificate = files::read_unless_link(&self.path(CERTIFICATE))?
+            .filter(|_| file.uses_certificate(&self.path(CERTIFICATE)));
         let certificate = certificate.and_then(|text| Identity::of_key(file.configured_uid()?, &text));
-        Ok(certificate.or(files::read(&self.path(SECRET))?.and_then(|text| Identity::of_secret(&text))))
+        Ok(certificate.or(files::read_unless_link(&self.path(SECRET))?.and_then(|text| Identity::of_secret(&text))))
     }
 
     pub(super) fn pending(&self) -> Result<Option<Identity>, EnrollError> {
-        Ok(files::read(&self.path(PENDING))?.and_then(|text| match text.split_once('\n') {
+        Ok(files::read_unless_link(&self.path(PENDING))?.and_then(|text| match text.split_once('\n') {
             Some((uid, key)) => Identity::of_key(uid.parse().ok()?, key),
             None => Identity::of_secret(&text),
         }))

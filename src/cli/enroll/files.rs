@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags};
 use tempfile::NamedTempFile;
 
 use super::{EnrollError, file_error};
@@ -29,6 +30,40 @@ impl Owner {
         let can_read = creator != 0 && [0, creator].contains(&self.user);
         if can_read { Ok(()) } else { fchown(file, Some(self.user), Some(self.group)) }
     }
+}
+
+/// The number of symbolic links that [`check_way`] follows.
+const LINKS_MAX: u8 = 40;
+
+/// For root, checks that only `user`, root and the caller of `sudo` can change what a path leads to.
+///
+/// The collector's user could otherwise make root write any file, or run the service as another user.
+pub(super) fn check_way(path: &Path, user: u32, process: &ProcessContext) -> Result<(), EnrollError> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let caller = process.environment.get("SUDO_UID").and_then(|id| id.parse().ok()).unwrap_or(0);
+    changeable_step(path, &[0, user, caller], LINKS_MAX).map_or(Ok(()), |step| {
+        Err(EnrollError::Host(format!(
+            "another user can change {}, so root does not use {}: correct the owner and the mode of the former",
+            step.display(),
+            path.display()
+        )))
+    })
+}
+
+/// Returns a directory, link or file on the way to `path` that somebody other than `users` can change.
+fn changeable_step(path: &Path, users: &[u32], links_left: u8) -> Option<PathBuf> {
+    path.ancestors().find_map(|step| {
+        let found = fs::symlink_metadata(step).ok()?;
+        // The group of a user's own directory is usually private. In a sticky directory, each entry has its owner.
+        let write_bits = if found.gid() == 0 || found.uid() != 0 { 0o002 } else { 0o022 };
+        let is_open = !found.is_symlink() && found.mode() & write_bits != 0 && found.mode() & 0o1000 == 0;
+        if is_open || !users.contains(&found.uid()) || links_left == 0 {
+            return Some(step.to_owned());
+        }
+        changeable_step(&step.parent()?.join(fs::read_link(step).ok()?), users, links_left - 1)
+    })
 }
 
 pub(super) fn absolute(path: &Path) -> Result<PathBuf, EnrollError> {
@@ -67,6 +102,15 @@ pub(super) fn read(path: &Path) -> Result<Option<String>, EnrollError> {
     }
 }
 
+/// Like [`read`], for a directory of another user, where a link could lead to a secret of root.
+pub(super) fn read_unless_link(path: &Path) -> Result<Option<String>, EnrollError> {
+    let opened = rustix::fs::open(path, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+    match opened.map_err(io::Error::from).and_then(|file| io::read_to_string(File::from(file))) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(file_error(path)),
+    }
+}
+
 /// Replaces a file in one durable step. Returns `false` if it has this text already.
 pub(super) fn write(path: &Path, text: &str, mode: u32, owner: Option<Owner>) -> Result<bool, EnrollError> {
     let is_changed = read(path)?.as_deref() != Some(text);
@@ -91,5 +135,35 @@ pub(super) fn remove(path: &Path) -> Result<bool, EnrollError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         removed => removed.map(|()| true).map_err(file_error(path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_way_is_unsafe_through_an_open_or_foreign_directory_even_behind_a_link() {
+        let home = tempfile::tempdir().unwrap();
+        let (open, link, user) =
+            (home.path().join("open"), home.path().join("link"), Owner::of(home.path()).unwrap().user);
+        fs::create_dir(&open).unwrap();
+        symlink("open", &link).unwrap();
+        let step = |users: &[u32]| changeable_step(&link.join("file"), users, LINKS_MAX);
+        assert_eq!((step(&[0, user]), step(&[])), (None, Some(link.clone())));
+        fs::set_permissions(&open, Permissions::from_mode(0o777)).unwrap();
+        assert_eq!(step(&[0, user]), Some(open));
+    }
+
+    #[test]
+    fn a_credential_is_not_read_through_a_link() {
+        let home = tempfile::tempdir().unwrap();
+        let (file, link) = (home.path().join("file"), home.path().join("link"));
+        fs::write(&file, "key").unwrap();
+        symlink(&file, &link).unwrap();
+        assert_eq!(read_unless_link(&file).unwrap().as_deref(), Some("key"));
+        read_unless_link(&link).unwrap_err();
     }
 }

@@ -113,11 +113,16 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     let token = args.token_file.as_deref().map(read_token).transpose()?;
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
+    files::check_way(&path, 0, process)?;
     let supervisor = args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process));
     let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
     file.apply(args)?;
     let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
-    let credentials = CredentialFiles::beside(&path, service::owner(&file, args.install));
+    let owner = service::owner(&file, args.install);
+    if args.install || owner.is_some() {
+        files::check_way(&file.storage(), owner.map_or(0, |owner| owner.user), process)?;
+    }
+    let credentials = CredentialFiles::beside(&path, owner);
 
     let identity = choose_identity(args, &file, &credentials, token.is_some())?;
     let proof = identity.material.as_ref().map(Material::public_part).transpose()?;
@@ -159,7 +164,7 @@ fn choose_identity(
         ));
     }
     let is_wanted = |identity: &Identity| identity.is_certificate() == wants_certificate;
-    let pending = credentials.pending()?.filter(|pending| !args.new_identity || Some(pending.uid) != known_uid);
+    let pending = credentials.pending()?;
     if let Some(identity) = pending.filter(is_wanted).or(current.filter(|it| is_wanted(it) && !args.rotate)) {
         return Ok(identity);
     }

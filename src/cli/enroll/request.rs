@@ -133,6 +133,8 @@ fn explain(status: StatusCode, body: &[u8]) -> String {
         );
     } else if is(EnrollmentRefusal::AgentRevoked) || is(EnrollmentRefusal::Foreign) {
         "; add --new-identity, or free the uid with `ampora agents reset-credential`"
+    } else if is(EnrollmentRefusal::NeedsApproval) {
+        "; use a token with the agent's labels, or add --new-identity"
     } else if is(EnrollmentRefusal::Ended) {
         "; enroll with --token-file"
     } else {

@@ -84,7 +84,7 @@ impl Units {
         if Owner::of(&file.storage()).is_none() {
             files::create_private_directory(&file.storage(), owner)?;
         }
-        let user = Owner::of(&file.storage()).map_or(0, |owner| owner.user);
+        let user = owner.map_or_else(|| rustix::process::geteuid().as_raw(), |owner| owner.user);
         let needs_restart = self.write(SUPERVISOR, &self.supervisor_unit(file, user))? || needs_restart;
         if has_certificate {
             self.write(RENEWAL, &self.renewal_unit(file, user))?;
