@@ -29,7 +29,11 @@ impl OpenSockets {
     /// Registers that a socket lasts only while `principal` is valid.
     pub fn add(&self, connection: u64, wake: &Arc<SocketWakeup>, principal: Principal) {
         let new = || Socket { wake: Arc::clone(wake), principals: SmallVec::new() };
-        self.0.lock().entry(connection).or_insert_with(new).principals.push(principal);
+        let mut sockets = self.0.lock();
+        let principals = &mut sockets.entry(connection).or_insert_with(new).principals;
+        if !principals.contains(&principal) {
+            principals.push(principal);
+        }
     }
 
     /// Unregisters a closed socket.

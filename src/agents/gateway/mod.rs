@@ -6,7 +6,7 @@
 mod admissions;
 mod protocol;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,7 +20,6 @@ use ampora_raft::records::Principal;
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
-use lru::LruCache;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use self::admissions::{Admissions, Decision, ForwardedMessage};
@@ -35,8 +34,9 @@ const TICK: Duration = Duration::from_secs(1);
 /// The retry delay for an agent that did not get its turn.
 const RETRY_AFTER_SECONDS: u64 = 5;
 
-/// The number of agents with a secret of their own that a socket remembers: twice as many as it can carry.
-const IDENTITIES_MAX: usize = 8_192;
+/// The number of agents with a secret of their own that a socket admits in its life: four times as many as it can
+/// carry. The socket then closes, because a gateway does not say which agents have left.
+const IDENTITIES_MAX: usize = 16_384;
 
 /// The state of a socket on which a gateway has asked whether an agent may connect.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(crate) struct Gateway {
     /// The valid tokens that the gateway has forwarded.
     tokens: BTreeSet<Arc<str>>,
     /// The agents whose own secret the gateway has forwarded. A secret names its agent, so they need no turns.
-    identities: LruCache<InstanceUid, Principal>,
+    identities: BTreeMap<InstanceUid, Principal>,
     /// The [account](Principal::account) of the last message.
     pub(crate) last_account: Option<Arc<str>>,
     ticks: Interval,
@@ -61,13 +61,15 @@ impl Gateway {
             address,
             admissions: Admissions::new(),
             tokens: BTreeSet::new(),
-            identities: LruCache::unbounded(),
+            identities: BTreeMap::new(),
             last_account: None,
             ticks,
         })
     }
 
     /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] returns it.
+    ///
+    /// A gateway cannot be told to drop one agent, so the socket closes when any token or secret on it ends.
     pub(crate) fn answer(
         &mut self,
         server: &AgentServer,
@@ -86,14 +88,16 @@ impl Gateway {
         let decision = match authentication::authenticate(server, self.address, &headers, None) {
             Ok(None) => Decision::Admit,
             Ok(Some(Principal::Agent(identity))) => {
-                self.identities.put(identity.agent, Principal::Agent(identity));
-                if self.identities.len() > IDENTITIES_MAX {
-                    self.identities.pop_lru();
+                let (agent, principal) = (identity.agent, Principal::Agent(identity));
+                if self.identities.insert(agent, principal.clone()).is_none_or(|known| known != principal) {
+                    revocation::watch_socket(server, socket, &principal);
+                }
+                if let Some(wake) = socket.socket().filter(|_| self.identities.len() >= IDENTITIES_MAX) {
+                    wake.revoke();
                 }
                 Decision::Admit
             }
             Ok(Some(Principal::Token(token))) => {
-                // A gateway cannot be told to drop one agent, so revoking any of its tokens closes the socket.
                 if self.tokens.insert(token.clone()) {
                     revocation::watch_socket(server, socket, &Principal::Token(token.clone()));
                 }

@@ -114,7 +114,12 @@ fn agents_behind_a_gateway_use_their_own_secrets() {
     gateway.zone(&server, first);
     assert!(messages::is_bad_request(&gateway.forward(absent, 0)));
     server.revoke_agent(first);
-    assert!(messages::is_bad_request(&gateway.forward(first, 100)));
+    assert_eq!(gateway.0.end(), End::Close(1008), "the revoked host could otherwise send a neighbor's uid");
+    let mut gateway = Gateway::connect(&server);
+    for (request, secret, is_accepted) in [("3", &first_secret, false), ("4", &second_secret, true)] {
+        gateway.ask(request, &bearer(secret));
+        assert_eq!(gateway.answer(request)["accept"], is_accepted);
+    }
     assert_eq!(gateway.forward(second, 100).error_response, None);
 }
 
