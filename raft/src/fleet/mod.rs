@@ -126,8 +126,10 @@ struct Derived {
     vacant_count: Lookup<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
-    /// The credentials without a record that may be dropped to make room, oldest first.
-    absent_credentials: Index<(u64, InstanceUid)>,
+    /// The credentials without a record that may be dropped to make room, by account and age.
+    absent_credentials: Index<(Arc<str>, u64, InstanceUid)>,
+    /// The number of entries in `absent_credentials` for each account. Accounts without any are omitted.
+    absent_count: Lookup<Arc<str>, u32>,
     /// See `Fleet::credentialed_count`. Tokens without such agents are omitted.
     credentialed_count: Lookup<Arc<str>, u32>,
     /// The open rollout of each group. Groups without one are omitted.

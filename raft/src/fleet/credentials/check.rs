@@ -1,5 +1,7 @@
 //! Decides whether a connection may act for an agent.
 
+use std::sync::Arc;
+
 use ampora_time::DeadlineTime;
 
 use crate::fleet::limits::ENROLLMENTS_MAX;
@@ -77,7 +79,9 @@ impl Fleet {
         };
         self.check_grant(identity.agent, grant)?;
         match stored.filter(|stored| self.is_backed(stored)) {
-            Some(stored) if stored.proof != identity.proof || stored.labels == grant.labels => {
+            Some(stored)
+                if stored.proof != identity.proof || stored.labels == self.labels_from(identity.agent, grant) =>
+            {
                 self.check_proof(stored, &identity.proof)
             }
             Some(_) | None => Ok(Standing::Unrecorded),
@@ -98,7 +102,19 @@ impl Fleet {
         if is_foreign || self.would_change_team(agent, team_in(&grant.labels)) {
             return Err(EnrollmentRefusal::Foreign);
         }
-        if self.would_need_approval(agent, &grant.labels) { Err(EnrollmentRefusal::NeedsApproval) } else { Ok(()) }
+        let is_held = self.would_need_approval(agent, self.labels_from(agent, grant));
+        if is_held { Err(EnrollmentRefusal::NeedsApproval) } else { Ok(()) }
+    }
+
+    /// Returns the labels that an agent gets from a rule. It keeps those that it has if the change would need approval,
+    /// because a refusal would lock out every host of an edited rule.
+    pub(in crate::fleet) fn labels_from<'a>(
+        &'a self,
+        agent: InstanceUid,
+        grant: &'a RuleGrant,
+    ) -> &'a [(Arc<str>, Arc<str>)] {
+        let stored = self.credentials.get(&agent).filter(|stored| self.is_backed(stored));
+        stored.filter(|_| self.would_need_approval(agent, &grant.labels)).map_or(&grant.labels, |stored| &stored.labels)
     }
 
     fn check_proof(&self, credential: &Credential, proof: &Proof) -> Result<Standing, EnrollmentRefusal> {

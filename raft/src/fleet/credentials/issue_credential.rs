@@ -79,12 +79,9 @@ impl Command for IssueCredential {
                 cx.effect(Effect::AgentChanged { uid: self.agent, may_change_desired: true });
             }
         }
-        // An agent that leaves its enrollment does not give back its use of that token.
-        let left_token = fleet.take_enrollment(cx, self.agent).map(|enrollment| Arc::clone(&enrollment.token));
-        for id in left_token.iter().chain(&charged_token) {
-            if let Some(token) = fleet.enrollment_tokens.get_mut(cx, id) {
-                token.exchanges = token.exchanges.saturating_add(1);
-            }
+        fleet.leave_enrollment(cx, self.agent);
+        if let Some(id) = &charged_token {
+            fleet.charge_token(cx, id);
         }
         if let Some((number, until)) = self.outlasts_authority(fleet)
             && let Some(authority) = fleet.authorities.get_mut(cx, &number)
@@ -126,7 +123,7 @@ impl IssueCredential {
         let rule_grant = if let Some(EnrollmentGrant::Rule(grant)) = &self.grant { Some(grant) } else { None };
         rule_grant.map(|grant| fleet.check_grant(agent, grant)).transpose()?;
         if let Some(stored) = stored.filter(|stored| stored.proof == self.proof) {
-            let labels = rule_grant.map_or(&stored.labels, |grant| &grant.labels).clone();
+            let labels = rule_grant.map_or(&stored.labels[..], |grant| fleet.labels_from(agent, grant)).to_vec();
             return Ok(Plan {
                 credential: Credential { expires_at, labels, ..(**stored).clone() },
                 charged_token: None,
@@ -139,7 +136,7 @@ impl IssueCredential {
         let mut charged_token = None;
         let (source, labels) = match (&self.grant, held) {
             (Some(EnrollmentGrant::Rule(grant)), _) => {
-                (CredentialSource::Rule(Arc::clone(&grant.rule)), grant.labels.clone())
+                (CredentialSource::Rule(Arc::clone(&grant.rule)), fleet.labels_from(agent, grant).to_vec())
             }
             (Some(EnrollmentGrant::Token(id)), _)
                 if !token_proof.as_ref().is_some_and(|proof| fleet.opens(agent, proof)) =>

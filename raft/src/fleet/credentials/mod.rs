@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use super::context::Context;
 use super::limits::VACANT_ENROLLMENTS_MAX;
-use super::{Derived, Fleet, first};
+use super::{Derived, Fleet, Lookup};
 use crate::effect::Effect;
 use crate::ids::InstanceUid;
-use crate::records::{Authority, Credential, CredentialSource, EnrollmentRule, Proof};
+use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
 
 impl Fleet {
     /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
@@ -52,7 +52,21 @@ impl Fleet {
         self.derived.credentialed_count.get(token).map_or(0, |count| *count)
     }
 
-    /// Stores a credential. A new one displaces the oldest absent one if there are too many of those.
+    /// Removes an agent's enrollment, without giving back its use of the token.
+    fn leave_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) -> Option<Arc<Enrollment>> {
+        let enrollment = self.take_enrollment(cx, agent)?;
+        self.charge_token(cx, &enrollment.token);
+        Some(enrollment)
+    }
+
+    /// Takes a use of a token that no enrollment stands for.
+    fn charge_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
+        if let Some(token) = self.enrollment_tokens.get_mut(cx, id) {
+            token.exchanges = token.exchanges.saturating_add(1);
+        }
+    }
+
+    /// Stores a credential. A new one displaces an absent one if there are too many of those.
     pub(super) fn put_credential(&mut self, cx: &mut Context<'_>, credential: Credential) {
         match self.take_credential(cx, credential.agent) {
             Some(old) if old.proofs().any(|proof| credential.proofs().all(|kept| kept != proof)) => {
@@ -60,9 +74,10 @@ impl Fleet {
             }
             Some(_) => {}
             None => {
-                let is_full = self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX;
-                if let Some((_, oldest)) = first(&self.derived.absent_credentials).filter(|_| is_full) {
-                    self.take_credential(cx, oldest);
+                if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
+                    && let Some(displaced) = self.derived.most_dispensable_credential()
+                {
+                    self.take_credential(cx, displaced);
                 }
             }
         }
@@ -97,26 +112,42 @@ impl Derived {
         if has_record {
             self.count_credential(credential, 1);
         } else if credential.revoked_at.is_none() || !can_return(credential) {
-            self.absent_credentials.insert_cow((credential.granted, credential.agent));
+            self.absent_credentials.insert_cow(absence_of(credential));
+            add_to(&mut self.absent_count, credential.source.account(), 1);
         }
     }
 
     fn unindex_credential(&mut self, credential: &Credential, has_record: bool) {
         if has_record {
             self.count_credential(credential, -1);
-        } else {
-            self.absent_credentials.remove_cow(&(credential.granted, credential.agent));
+        } else if self.absent_credentials.remove_cow(&absence_of(credential)) {
+            add_to(&mut self.absent_count, credential.source.account(), -1);
         }
     }
 
     fn count_credential(&mut self, credential: &Credential, change: i32) {
-        let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) else {
-            return;
-        };
-        match self.credentialed_count.get(token).map_or(0, |count| *count).saturating_add_signed(change) {
-            0 => drop(self.credentialed_count.remove_cow(token)),
-            count => drop(self.credentialed_count.insert_cow(Arc::clone(token), count)),
+        if let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) {
+            add_to(&mut self.credentialed_count, token, change);
         }
+    }
+
+    /// Returns the oldest absent credential of the account that has the most, so that a flood displaces only itself.
+    pub(super) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
+        let (account, _) = (&self.absent_count).into_iter().max_by_key(|(_, count)| **count)?;
+        let from = (Arc::clone(account), 0, InstanceUid::nil());
+        self.absent_credentials.range::<(Arc<str>, u64, InstanceUid), _>(from..).next().map(|(_, _, agent)| *agent)
+    }
+}
+
+fn absence_of(credential: &Credential) -> (Arc<str>, u64, InstanceUid) {
+    (Arc::clone(credential.source.account()), credential.granted, credential.agent)
+}
+
+/// Changes a count, and omits it if it is zero.
+fn add_to(counts: &mut Lookup<Arc<str>, u32>, key: &Arc<str>, change: i32) {
+    match counts.get(key).map_or(0, |count| *count).saturating_add_signed(change) {
+        0 => drop(counts.remove_cow(key)),
+        count => drop(counts.insert_cow(Arc::clone(key), count)),
     }
 }
 

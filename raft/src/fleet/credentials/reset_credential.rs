@@ -1,5 +1,7 @@
 //! `ResetCredential`: removes the credential of an agent, revoked or not, so that its uid can enroll again.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
@@ -9,9 +11,9 @@ use crate::fleet::context::Context;
 use crate::ids::InstanceUid;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::team_in;
+use crate::records::{CredentialSource, team_in};
 
-/// Removes the credential of an agent. Its secret or key never works again without a new enrollment.
+/// Removes the credential of an agent, or else its enrollment with a shared token. The agent then has to enroll anew.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResetCredential {
     /// The agent, which must have a record or a credential.
@@ -26,17 +28,20 @@ impl Command for ResetCredential {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let agent = self.agent;
         let record = fleet.agent_record(agent).cloned();
-        let Some(credential) = fleet.take_credential(cx, agent) else {
+        let (source, labels, since, is_revoked) = if let Some(it) = fleet.take_credential(cx, agent) {
+            (it.source.clone(), it.labels.clone(), it.issued_at, it.revoked_at.is_some())
+        } else if fleet.live_enrollment(agent).is_some()
+            && let Some(it) = fleet.leave_enrollment(cx, agent)
+        {
+            (CredentialSource::Token(Arc::clone(&it.token)), it.labels.clone(), it.enrolled_at, false)
+        } else {
             return record.map(drop).ok_or(Rejection::UnknownAgent(agent));
         };
-        let team = record.as_ref().map_or_else(|| team_in(&credential.labels), |record| record.team());
-        let before = Json::object([
-            ("revoked", Json::from(credential.revoked_at.is_some())),
-            ("source", Json::from(&credential.source)),
-        ]);
+        let team = record.as_ref().map_or_else(|| team_in(&labels), |record| record.team());
+        let before = Json::object([("revoked", Json::from(is_revoked)), ("source", Json::from(&source))]);
         cx.audit_in(team, "agent.reset_credential", &agent, before, Json::Null);
         if fleet.enrollment(agent).is_none() {
-            fleet.remember_labels(cx, agent, &credential.labels, credential.issued_at);
+            fleet.remember_labels(cx, agent, &labels, since);
         }
         cx.effect(Effect::TokensChanged);
         cx.effect(Effect::AgentChanged { uid: agent, may_change_desired: false });

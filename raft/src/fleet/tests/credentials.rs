@@ -171,6 +171,37 @@ fn a_revoked_uid_stays_closed_until_its_credential_is_reset() {
 }
 
 #[test]
+fn a_reset_frees_a_uid_from_its_shared_token() {
+    let mut log = Log::with_enrollment_token(token("a", None, None));
+    log.add_enrollment_token(token("b", None, None));
+    log.try_enroll(1, "a");
+    log.accept(ResetCredential { agent: uid(1) });
+    log.accept(exchange(1, 7, "b"));
+    assert_eq!((log.server_labels(1), log.uses_of("a")), (labels(&[("env", "b")]), 1));
+}
+
+#[test]
+fn a_forgotten_agent_does_not_change_its_team() {
+    let mut log = Log::with_enrollment_token(token("a", None, None));
+    log.accept(PutTeam { name: "pay".into(), description: None });
+    log.add_enrollment_token(EnrollmentToken { labels: labels(&[(TEAM_LABEL, "pay")]), ..token("b", None, None) });
+    log.accept(exchange(1, 7, "a"));
+    log.connect_as(1, holder(1, 7));
+    log.accept(ForgetAgent { agent: uid(1), fence: None });
+    assert_eq!(log.refusal(IssueCredential { presented: Some(secret(7)), ..exchange(1, 8, "b") }), Foreign);
+}
+
+#[test]
+fn the_account_with_the_most_unused_credentials_makes_room() {
+    let mut log = Log::with_enrollment_token(token("a", None, None));
+    log.add_enrollment_token(token("b", None, None));
+    for (agent, token) in [(1, "a"), (3, "b"), (2, "b")] {
+        log.accept(exchange(agent, 7, token));
+    }
+    assert_eq!(log.fleet.derived.most_dispensable_credential(), Some(uid(3)));
+}
+
+#[test]
 fn a_rule_that_changes_makes_its_agents_authenticate_again() {
     let mut log = Log::with_node();
     log.accept(put_rule("old"));

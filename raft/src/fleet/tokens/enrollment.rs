@@ -113,11 +113,14 @@ impl Fleet {
     /// Returns `true` if enrolling would move a known agent into or out of a team. A team could otherwise take any agent
     /// without a valid token, and read its reports, by claiming its uid.
     pub(in crate::fleet) fn would_change_team(&self, uid: InstanceUid, team: Option<&Arc<str>>) -> bool {
-        self.agent(uid).is_some_and(|agent| {
-            let of_old_token = team_in(self.granted_labels(uid));
-            let kept = agent.team().filter(|team| Some(*team) != of_old_token);
-            team.or(kept) != agent.team()
-        })
+        let granted = team_in(self.granted_labels(uid));
+        let Some(agent) = self.agent(uid) else {
+            // The history of a forgotten agent remains.
+            let has_credential = self.credentials.get(&uid).is_some_and(|it| self.is_backed(it));
+            return (has_credential || self.live_enrollment(uid).is_some()) && team != granted;
+        };
+        let kept = agent.team().filter(|team| Some(*team) != granted);
+        team.or(kept) != agent.team()
     }
 
     /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.

@@ -79,7 +79,7 @@ impl Fleet {
         Some(Credential {
             agent,
             source: CredentialSource::Rule(Arc::clone(&grant.rule)),
-            labels: grant.labels.clone(),
+            labels: self.labels_from(agent, grant).to_vec(),
             granted: cx.index,
             proof,
             previous: None,

@@ -2,8 +2,10 @@
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
-use ampora_raft::proposal::{EnrollmentGrant, IssueCredential, SessionOp, Step};
-use ampora_raft::records::{Gate, Principal, Proof, ReleaseReason};
+use ampora_raft::proposal::{EnrollmentGrant, IssueCredential, PutEnrollmentRule, SessionOp, Step};
+use ampora_raft::records::{
+    AgentIdentity, Attestation, CredentialSource, EnrollmentRule, Gate, Principal, Proof, ReleaseReason, RuleGrant,
+};
 use ampora_time::DeadlineTime;
 
 use super::*;
@@ -149,6 +151,23 @@ async fn a_new_credential_does_not_relabel_a_member() {
         let (agent, grant) = (site.agents[0], Some(EnrollmentGrant::Token(id(&token).into())));
         let issue = IssueCredential { agent, proof: Proof::Secret([1; 32]), certificate: None, grant, presented: None };
         assert_eq!(issue.is_needed(&site.app.memory.view().fleet, DeadlineTime::ZERO), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_edited_rule_neither_relabels_a_member_nor_locks_it_out() {
+    let site = Site::new("destinations").await;
+    let (agent, attestation) = (site.agents[0], Attestation::Certificate { authorities: vec![], pattern: "*".into() });
+    for env in ["prod", "dev"] {
+        let (name, labels) = ("r".into(), vec![("env".into(), env.into())]);
+        let rule = EnrollmentRule { name, attestation: attestation.clone(), labels, created: 0, revision: 0 };
+        site.app.apply(PutEnrollmentRule { rule }.into());
+        let rule = site.app.memory.view().fleet.enrollment_rule("r").cloned().unwrap();
+        let grant = RuleGrant { rule: rule.name.clone(), revision: rule.revision, labels: rule.labels.clone() };
+        let (source, proof) = (CredentialSource::Rule(rule.name.clone()), Proof::ForeignCertificate);
+        let principal = Principal::Agent(AgentIdentity { agent, source, proof, grant: Some(grant.into()) }.into());
+        assert_eq!(site.app.batch(SessionOp::Enroll { uid: agent, principal, per_token_max: None }), OpOutcome::Done);
+        assert_eq!(site.app.memory.view().fleet.token_labels(agent), [("env".into(), "prod".into())]);
     }
 }
 
