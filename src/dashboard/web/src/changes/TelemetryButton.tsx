@@ -31,7 +31,7 @@ function TelemetryDialog({ given, onClose }: { given?: Group; onClose: () => voi
     <ChangeDialog
       title={given ? `Turn on telemetry in ${given.name}` : 'Turn on telemetry'}
       verb="Turn on"
-      change={group ? putGroup(group.name, { telemetry: 'on' }) : lacks}
+      change={group ? putGroup(group, { telemetry: 'on' }) : lacks}
       openRollout={group?.rollout}
       onClose={onClose}
     >

@@ -24,11 +24,13 @@ interface Props {
 export function SaveForm({ name, base, newest, files, isChanged, errors }: Props) {
   const [comment, setComment] = useState('')
   const { team } = useSearch({ from: '/configurations/$name/edit' })
-  const shared = useSharedReason(useQuery({ ...configurationQuery(name), enabled: newest > 0 }).data)
+  const stored = useQuery({ ...configurationQuery(name), enabled: newest > 0 }).data
+  const shared = useSharedReason(stored)
   const navigate = useNavigate()
   const refresh = useRefresh()
   const save = useMutation({
-    mutationFn: () => (newest ? saveVersion(name, files, comment) : createConfiguration(name, files, comment, team)),
+    mutationFn: () =>
+      newest ? saveVersion(name, files, comment, stored?.team) : createConfiguration(name, files, comment, team),
     onSuccess: async () => {
       await refresh(['configurations'])
       await navigate({ to: '/configurations/$name', params: { name }, ignoreBlocker: true })

@@ -66,7 +66,7 @@ function RollOutDialog({ group, onClose }: DialogProps) {
     if (!version) return 'Choose a configuration to see the effect.'
     if (group.configuration?.name === name && group.configuration.version === version)
       return `${name}@${version} is already assigned.`
-    return putGroup(group.name, { configuration: { name, version } })
+    return putGroup(group, { configuration: { name, version } })
   }
   const search = { group: group.name, configuration: name || undefined, version: choice.version || undefined }
   return (

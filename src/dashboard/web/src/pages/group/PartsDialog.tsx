@@ -20,7 +20,7 @@ export function PartsDialog({ group, onClose }: { group: Group; onClose: () => v
   const change = () => {
     if (parts.some((part) => !part.name)) return 'Choose a configuration for each part.'
     if (JSON.stringify(parts) === JSON.stringify(original)) return 'Add or change a part to see the effect.'
-    return putGroup(name, { parts }, revision)
+    return putGroup(group, { parts }, revision)
   }
   return (
     <ChangeDialog

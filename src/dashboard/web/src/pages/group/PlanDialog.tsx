@@ -24,8 +24,8 @@ export function PlanDialog({ group, onClose }: { group: Group; onClose: () => vo
   const [draft, setDraft] = useState(() => draftOf(group.plan, LOCAL_ZONE))
   const { plan, errors } = parseDraft(draft)
   const change = () => {
-    if (kind !== 'staged') return putGroup(group.name, { pace: kind, plan: null }, revision)
-    return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group.name, { plan }, revision)
+    if (kind !== 'staged') return putGroup(group, { pace: kind, plan: null }, revision)
+    return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group, { plan }, revision)
   }
   return (
     <ChangeDialog

@@ -26,7 +26,7 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
         <ChangeDialog
           title={`Declare that ${versionName(rollout.to)} drops data`}
           verb="Declare and roll out"
-          change={isQuarantined ? liftQuarantine(rollout.group) : putGroup(rollout.group, {})}
+          change={isQuarantined ? liftQuarantine(rollout.group) : putGroup(group ?? { name: rollout.group }, {})}
           openRollout={rollout.id}
           hasDataGate
           expectedDrop={drop}
