@@ -7,7 +7,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::behavior::{Agent, Reaction};
-use super::config::contains;
+use super::config::{contains, pipeline_names};
 use super::message::{Sender, encode_frame, single_file};
 use super::plan::{BAD_MARKER, Profile, SimulationPlan};
 
@@ -20,14 +20,17 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
     | bits::REPORTS_HEALTH
     | bits::REPORTS_HEARTBEAT;
 
+/// The error of each exporter of an agent with [`Profile::Degraded`].
+const EXPORT_ERROR: &str = "rpc error: code = Unavailable desc = connection refused";
+
 /// One agent.
 #[derive(Debug)]
 pub(super) struct SimulatedAgent {
     sender: Sender,
     effective_body: Bytes,
     config_hash: Bytes,
-    /// Whether the agent failed to apply the configuration with `config_hash`.
-    failed: bool,
+    /// The error, if the agent failed to apply the configuration with `config_hash`.
+    failure: Option<String>,
     healthy: bool,
     /// The number of periodic messages so far.
     round: u64,
@@ -43,7 +46,7 @@ impl SimulatedAgent {
             sender: Sender::new(plan, number, CAPABILITIES),
             effective_body: Bytes::from(effective_body),
             config_hash: Bytes::new(),
-            failed: false,
+            failure: None,
             healthy: true,
             round: 0,
             started_ns: wall_time.as_ms().saturating_mul(1_000_000),
@@ -56,9 +59,13 @@ impl SimulatedAgent {
         let description = self.sender.description(plan, ("simulated", env!("CARGO_PKG_VERSION")), &host);
         let message = wire::AgentToServer {
             agent_description: Some(description),
-            health: Some(self.health(self.healthy, "StatusOK", "")),
+            health: Some(if plan.profile == Profile::Degraded {
+                self.degraded_health()
+            } else {
+                self.health(self.healthy, "StatusOK", "")
+            }),
             effective_config: Some(self.effective_config()),
-            remote_config_status: Some(self.status(match (&*self.config_hash, self.failed) {
+            remote_config_status: Some(self.status(match (&*self.config_hash, self.failure.is_some()) {
                 ([], _) => wire::RemoteConfigStatuses::Unset,
                 (_, true) => wire::RemoteConfigStatuses::Failed,
                 (_, false) => wire::RemoteConfigStatuses::Applied,
@@ -83,10 +90,10 @@ impl SimulatedAgent {
             return (bad, Vec::new());
         }
         self.config_hash = offer.config_hash;
-        self.failed = bad && profile == Profile::Refusing;
+        self.failure = (bad && profile == Profile::Refusing).then(|| refusal(&body));
         let mut applying = self.sender.next_message();
         applying.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Applying));
-        if self.failed {
+        if self.failure.is_some() {
             let mut failed = self.sender.next_message();
             failed.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Failed));
             return (bad, vec![encode_frame(&applying), encode_frame(&failed)]);
@@ -98,7 +105,10 @@ impl SimulatedAgent {
         let mut responses = vec![encode_frame(&applying), encode_frame(&applied)];
         let breaks = bad && profile == Profile::Breaking;
         // Health is reported only when it changes.
-        if self.healthy == breaks {
+        if profile == Profile::Degraded {
+            let report = wire::AgentToServer { health: Some(self.degraded_health()), ..self.sender.next_message() };
+            responses.push(encode_frame(&report));
+        } else if self.healthy == breaks {
             self.healthy = !breaks;
             let mut report = self.sender.next_message();
             let error = if breaks { "exited unexpectedly" } else { "" };
@@ -119,6 +129,21 @@ impl SimulatedAgent {
         }
     }
 
+    /// Returns a tree of health in which every exporter of the configuration fails.
+    fn degraded_health(&self) -> wire::ComponentHealth {
+        let failing = || self.health(false, "StatusRecoverableError", EXPORT_ERROR);
+        let component = |name: String| {
+            let health = if name.starts_with("exporter:") { failing() } else { self.health(true, "StatusOK", "") };
+            (name, health)
+        };
+        let config = yaml_serde::from_slice(&self.effective_body).unwrap_or_default();
+        let pipelines = pipeline_names(&config).into_iter().map(|(name, components)| {
+            let component_health_map = components.into_iter().map(component).collect();
+            (name, wire::ComponentHealth { component_health_map, ..failing() })
+        });
+        wire::ComponentHealth { component_health_map: pipelines.collect(), ..failing() }
+    }
+
     fn effective_config(&self) -> wire::EffectiveConfig {
         wire::EffectiveConfig { config_map: Some(single_file(self.effective_body.clone(), "text/yaml")) }
     }
@@ -127,9 +152,16 @@ impl SimulatedAgent {
         wire::RemoteConfigStatus {
             last_remote_config_hash: self.config_hash.clone(),
             status: status.into(),
-            error_message: if self.failed { format!("the configuration contains {BAD_MARKER}") } else { String::new() },
+            error_message: self.failure.clone().unwrap_or_default(),
         }
     }
+}
+
+/// Returns the error for a file with [`BAD_MARKER`].
+fn refusal(body: &[u8]) -> String {
+    let text = String::from_utf8_lossy(body);
+    let stated = text.lines().find_map(|line| line.split_once(BAD_MARKER)?.1.strip_prefix(": "));
+    stated.map_or_else(|| format!("the configuration contains {BAD_MARKER}"), str::to_owned)
 }
 
 impl Agent for SimulatedAgent {
@@ -154,7 +186,8 @@ impl Agent for SimulatedAgent {
             | Profile::FlatOut
             | Profile::Refusing
             | Profile::Breaking
-            | Profile::Silent => {}
+            | Profile::Silent
+            | Profile::Degraded => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
                 message.health = Some(self.health(true, &text, ""));
@@ -165,7 +198,9 @@ impl Agent for SimulatedAgent {
                 }
             }
             Profile::CrashLooping => {
-                let error = format!("collector exited unexpectedly, pid {}", 1000 + self.round);
+                let pid = 1000 + self.sender.number as u64 + self.round;
+                let error =
+                    format!("Agent process PID={pid} exited unexpectedly, exit code=1. Will restart in a bit...");
                 message.health = Some(self.health(false, "", &error));
             }
         }
@@ -177,7 +212,7 @@ impl Agent for SimulatedAgent {
         if let Some(offer) = message.remote_config {
             let previous_hash = self.config_hash.clone();
             (reaction.is_bad_offer, reaction.responses) = self.apply(plan.profile, offer);
-            reaction.reconfigured = !self.failed && self.config_hash != previous_hash;
+            reaction.reconfigured = self.failure.is_none() && self.config_hash != previous_hash;
         }
         if reaction.restarted {
             for healthy in [false, true] {
@@ -276,6 +311,20 @@ mod tests {
             let last_report = decode(good.responses.last().unwrap());
             assert_eq!(last_report.health.map(|health| health.healthy), healthy.map(|_| true));
         }
+    }
+
+    #[test]
+    fn labels_and_files_can_make_an_agent_look_real() {
+        let labels = vec![("service.version".to_owned(), "0.158.0".to_owned())];
+        let plan = SimulationPlan { profile: Profile::Degraded, labels, ..SimulationPlan::example() };
+        let mut agent = SimulatedAgent::new(&plan, 0, WallTime::from_ms(1));
+        agent.effective_body = Bytes::from("service: {pipelines: {logs: {receivers: [otlp], exporters: [otlp]}}}");
+        let report = decode(&agent.full_state(&plan));
+        let version = crate::message::key_value("service.version", "0.158.0");
+        assert!(report.agent_description.unwrap().identifying_attributes.contains(&version));
+        let components = &report.health.unwrap().component_health_map["pipeline:logs"].component_health_map;
+        assert!(components["receiver:otlp"].healthy && !components["exporter:otlp"].healthy);
+        assert_eq!(refusal(b"a: 1 # simulate-bad: too small\nb: 2\n"), "too small");
     }
 
     #[test]

@@ -30,6 +30,21 @@ fn merge(old: &mut Value, new: Value) {
     }
 }
 
+/// Returns the names that a tree of health has for the pipelines of a configuration, each with those of its components.
+pub(super) fn pipeline_names(config: &Value) -> Vec<(String, Vec<String>)> {
+    let pipelines = config["service"]["pipelines"].as_object().into_iter().flatten().map(|(name, pipeline)| {
+        let components = ["receiver", "processor", "exporter"].map(|kind| component_names(pipeline, kind));
+        (format!("pipeline:{name}"), components.concat())
+    });
+    pipelines.collect()
+}
+
+/// Returns names such as `receiver:otlp` for the components of one kind that `parent` lists.
+pub(super) fn component_names(parent: &Value, kind: &str) -> Vec<String> {
+    let ids = parent[format!("{kind}s")].as_array().into_iter().flatten().filter_map(Value::as_str);
+    ids.map(|id| format!("{kind}:{id}")).collect()
+}
+
 /// Returns whether a file contains a marker anywhere, also in a comment.
 pub(super) fn contains(body: &[u8], marker: &str) -> bool {
     body.windows(marker.len()).any(|window| window == marker.as_bytes())

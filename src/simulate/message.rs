@@ -62,18 +62,18 @@ impl Sender {
     ) -> wire::AgentDescription {
         let mut attributes: Vec<_> = host.iter().map(|(key, value)| key_value(key, value)).collect();
         let number = format!("{:02}", self.number + 1);
+        let mut identifying_attributes = vec![
+            key_value("service.name", name),
+            key_value("service.version", version),
+            key_value("service.instance.id", &self.uid.to_string()),
+        ];
         for (key, value) in &plan.labels {
-            attributes.retain(|attribute| attribute.key != *key);
-            attributes.push(key_value(key, &value.replace("{#}", &number)));
+            let is_identifying = identifying_attributes.iter().any(|attribute| attribute.key == *key);
+            let list = if is_identifying { &mut identifying_attributes } else { &mut attributes };
+            list.retain(|attribute| attribute.key != *key);
+            list.push(key_value(key, &value.replace("{#}", &number)));
         }
-        wire::AgentDescription {
-            identifying_attributes: vec![
-                key_value("service.name", name),
-                key_value("service.version", version),
-                key_value("service.instance.id", &self.uid.to_string()),
-            ],
-            non_identifying_attributes: attributes,
-        }
+        wire::AgentDescription { identifying_attributes, non_identifying_attributes: attributes }
     }
 }
 

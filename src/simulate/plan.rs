@@ -28,9 +28,12 @@ pub enum Profile {
     Breaking,
     /// As idle, but it reports nothing about such a configuration.
     Silent,
+    /// As idle, but it is unhealthy, because its exporters cannot connect.
+    Degraded,
 }
 
-/// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.
+/// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles. If a colon and a text follow it,
+/// that text is the error.
 pub const BAD_MARKER: &str = "simulate-bad";
 
 /// The marker of a configuration whose exporters all fail, while the agent applies it and stays healthy.
@@ -70,7 +73,8 @@ pub struct SimulationPlan {
     /// Whether agents resume after a reconnect, as opamp-go does since 0.23, instead of resending
     /// their full state.
     pub resume: bool,
-    /// Further attributes of each agent. `{#}` in a value is replaced with the agent's number, counted from 1.
+    /// Attributes of each agent, which may replace built-in ones. `{#}` in a value is replaced with the agent's number,
+    /// counted from 1.
     pub labels: Vec<(String, String)>,
     /// If present, agents obey offers of own metrics and own logs.
     pub own_metrics: Option<OwnMetrics>,

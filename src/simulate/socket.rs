@@ -362,7 +362,8 @@ fn period(plan: &SimulationPlan) -> Duration {
         | Profile::FlatOut
         | Profile::Refusing
         | Profile::Breaking
-        | Profile::Silent => plan.heartbeat,
+        | Profile::Silent
+        | Profile::Degraded => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
     }

@@ -6,7 +6,7 @@ use ampora_proto::wire;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::config::merge_files;
+use crate::config::{component_names, merge_files, pipeline_names};
 use crate::message::single_file;
 
 /// The size of an effective configuration. It is missed by less than one scrape job, unless the offer alone is larger.
@@ -51,12 +51,7 @@ impl Collector {
         {
             extensions.push("opamp".into());
         }
-        let service = &config["service"];
-        let pipelines = service["pipelines"].as_object().into_iter().flatten().map(|(name, pipeline)| {
-            let components = ["receiver", "processor", "exporter"].map(|kind| component_names(pipeline, kind));
-            (format!("pipeline:{name}"), components.concat())
-        });
-        let (extensions, pipelines) = (component_names(service, "extension"), pipelines.collect());
+        let (extensions, pipelines) = (component_names(&config["service"], "extension"), pipeline_names(&config));
         Ok(Self { effective: format_with_jobs(config)?, extensions, pipelines })
     }
 
@@ -86,12 +81,6 @@ impl Collector {
         let root = node(groups.chain([("extensions".to_owned(), group(&self.extensions))]).collect());
         wire::ComponentHealth { start_time_unix_nano: if healthy { unix_nano } else { 0 }, ..root }
     }
-}
-
-/// Returns names such as `receiver:otlp` for the components of one kind that `parent` lists.
-fn component_names(parent: &Value, kind: &str) -> Vec<String> {
-    let ids = parent[format!("{kind}s")].as_array().into_iter().flatten().filter_map(Value::as_str);
-    ids.map(|id| format!("{kind}:{id}")).collect()
 }
 
 /// Formats a configuration as YAML, with as many scrape jobs as it takes to reach [`EFFECTIVE_BYTES`].

@@ -13,6 +13,10 @@ const LONG_RETRY: Configuration = ("long-retry", include_str!("long-retry.yaml")
 
 pub(super) const CONFIGURATIONS: [Configuration; 4] = [NODE_AGENT, GATEWAY, PAYMENT_AGENT, LONG_RETRY];
 
+const NEW: &str = "0.162.0";
+const OLDER: &str = "0.158.0";
+const OLDEST: &str = "0.149.0";
+
 /// A group, with the agents that it selects.
 pub(super) struct Group {
     pub(super) name: &'static str,
@@ -24,8 +28,8 @@ pub(super) struct Group {
     pub(super) addresses: &'static [&'static str],
     /// The spans, metric points and log records that each agent receives per second. `None` leaves telemetry off.
     pub(super) traffic: Option<[u32; 3]>,
-    /// The agents, as their label `region`, their number and their behavior.
-    pub(super) agents: &'static [(&'static str, usize, Profile)],
+    /// The agents, as their label `region`, their number, their collector's version and their behavior.
+    pub(super) agents: &'static [(&'static str, usize, &'static str, Profile)],
 }
 
 pub(super) const PROD_NODES: Group = Group {
@@ -36,7 +40,11 @@ pub(super) const PROD_NODES: Group = Group {
     parts: &[],
     addresses: &[],
     traffic: Some([310, 840, 190]),
-    agents: &[("eu-west", 52, Profile::Idle), ("us-east", 40, Profile::Idle), ("ap-south", 8, Profile::Silent)],
+    agents: &[
+        ("eu-west", 52, NEW, Profile::Idle),
+        ("us-east", 40, OLDER, Profile::Idle),
+        ("ap-south", 8, OLDEST, Profile::Silent),
+    ],
 };
 
 pub(super) const PAYMENTS: Group = Group {
@@ -47,7 +55,7 @@ pub(super) const PAYMENTS: Group = Group {
     parts: &[LONG_RETRY],
     addresses: &[],
     traffic: Some([730, 240, 410]),
-    agents: &[("eu-west", 20, Profile::Idle)],
+    agents: &[("eu-west", 20, OLDER, Profile::Idle)],
 };
 
 pub(super) const PROD_GATEWAYS: Group = Group {
@@ -59,7 +67,7 @@ pub(super) const PROD_GATEWAYS: Group = Group {
     addresses: &["gateway.example.com"],
     // Together, the gateways receive what the two groups above send them.
     traffic: Some([1_900, 3_700, 792]),
-    agents: &[("eu-west", 12, Profile::Refusing), ("us-east", 12, Profile::Refusing)],
+    agents: &[("eu-west", 12, NEW, Profile::Refusing), ("us-east", 12, NEW, Profile::Refusing)],
 };
 
 const STAGING: Group = Group {
@@ -70,13 +78,17 @@ const STAGING: Group = Group {
     parts: &[LONG_RETRY],
     addresses: &[],
     traffic: None,
-    agents: &[("eu-west", 22, Profile::Idle), ("us-east", 2, Profile::CrashLooping)],
+    agents: &[
+        ("eu-west", 21, NEW, Profile::Idle),
+        ("us-east", 2, NEW, Profile::CrashLooping),
+        ("us-west", 1, NEW, Profile::Degraded),
+    ],
 };
 
 pub(super) const GROUPS: [Group; 4] = [PROD_NODES, PAYMENTS, PROD_GATEWAYS, STAGING];
 
 impl Group {
     pub(super) fn size(&self) -> usize {
-        self.agents.iter().map(|(_, count, _)| count).sum()
+        self.agents.iter().map(|(_, count, ..)| count).sum()
     }
 }

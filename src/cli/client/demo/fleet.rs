@@ -49,7 +49,8 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     ];
     start_rollout(client, &PROD_NODES, stages, OnGate::Rollback).await?;
 
-    let lower = format!("16 # {BAD_MARKER}: gateways refuse this");
+    let error = "processors::memory_limiter: 'spike_limit_mib' must be smaller than 'limit_mib'";
+    let lower = format!("64 # {BAD_MARKER}: {error}");
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", &lower).await?;
     assign(client, &PROD_GATEWAYS, Pace::SlowStart).await?;
     Ok(agents)
@@ -98,9 +99,16 @@ fn newest(group: &Group) -> Assignment {
 async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     let mut fleets = Vec::new();
     let sets = GROUPS.iter().flat_map(|group| group.agents.iter().map(move |set| (group, *set)));
-    for ((&Group { env, role, traffic, .. }, (region, agents, profile)), seed) in sets.zip(1..) {
+    for ((&Group { env, role, traffic, .. }, (region, agents, version, profile)), seed) in sets.zip(1..) {
         let host_name = format!("{env}-{role}-{region}-{{#}}");
-        let labels = [("role", role), ("env", env), ("region", region), ("host.name", &host_name)];
+        let labels = [
+            ("role", role),
+            ("env", env),
+            ("region", region),
+            ("host.name", &host_name),
+            ("service.name", "otelcol-contrib"),
+            ("service.version", version),
+        ];
         let plan = SimulationPlan {
             urls: vec![endpoint.parse().map_err(io::Error::other)?],
             agents,

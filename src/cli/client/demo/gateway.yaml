@@ -8,6 +8,7 @@ processors:
   memory_limiter:
     check_interval: 1s
     limit_mib: 512
+    spike_limit_mib: 128
   probabilistic_sampler:
     sampling_percentage: 40
   batch:
