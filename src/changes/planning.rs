@@ -85,8 +85,11 @@ impl ChangeContext<'_> {
             content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.comment);
-        let draft =
-            (!objections.is_empty()).then(|| Draft::new(&comparison, &impact, &effect, &additions, &routes, comment));
+        let draft = if objections.is_empty() {
+            None
+        } else {
+            Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
+        };
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {

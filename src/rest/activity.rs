@@ -24,6 +24,12 @@ pub struct ActivityQuery {
     /// The inclusive start time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
     pub since: Option<String>,
+    /// The exclusive end time, in RFC 3339 format.
+    #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
+    pub until: Option<String>,
+    /// A case-insensitive text in the actor, the action, the target or the message.
+    #[param(example = "prod")]
+    pub text: Option<String>,
     pub limit: Option<String>,
     pub r#continue: Option<String>,
 }

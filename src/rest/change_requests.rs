@@ -188,6 +188,9 @@ pub struct RequestedGroup {
     pub plan: RolloutPlan,
     /// The number of stages; 0 unless the plan is `staged`.
     pub stages: usize,
+    /// The agents that each stage adds, connected or not. Only the first 20 groups with stages are counted.
+    #[serde(default)]
+    pub stage_agents: Vec<usize>,
     /// The soak times of all stages together.
     pub soak_seconds: u64,
 }

@@ -38,6 +38,9 @@ pub struct ConfigurationListQuery {
     /// A case-insensitive substring of the name.
     #[param(example = "edge")]
     pub text: Option<String>,
+    /// A case-insensitive text in the redacted files of the newest version, or of a version that a group uses.
+    #[param(example = "otlp.example.com")]
+    pub contains: Option<String>,
     pub limit: Option<String>,
     pub r#continue: Option<String>,
 }
@@ -136,6 +139,9 @@ pub struct ConfigurationSummary {
     pub comment: Arc<str>,
     /// The hash of the newest version.
     pub hash: Option<String>,
+    /// The first line with the text of `contains` in each version, newest first. Omitted without that parameter.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub matches: Vec<MatchingLine>,
     pub name: Arc<str>,
     /// The number of the newest version.
     pub newest: u32,
@@ -149,6 +155,17 @@ pub struct ConfigurationSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub team: Option<Arc<str>>,
+}
+
+/// A line that contains a searched text.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct MatchingLine {
+    pub version: u32,
+    pub file: String,
+    /// The number of the line in the redacted file, counted from 1.
+    pub line: usize,
+    /// The first 200 characters of the line, without its indentation.
+    pub text: String,
 }
 
 /// A group that uses a configuration.

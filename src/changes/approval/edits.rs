@@ -16,9 +16,13 @@ use crate::apply::group_differences;
 use crate::content::scope;
 use crate::effect::Comparison;
 use crate::groups::{group_version, plan_name};
+use crate::rollouts::preview::agents_by_stage;
+
+/// The maximum number of groups whose stages are counted. Each count visits the fleet.
+const COUNTED_GROUPS_MAX: usize = 20;
 
 /// Describes the groups in which a rollout starts.
-pub(super) fn rollouts(comparison: &Comparison<'_>, impact: &Impact) -> Vec<RequestedGroup> {
+pub(super) async fn rollouts(comparison: &Comparison<'_>, impact: &Impact) -> Vec<RequestedGroup> {
     let describe = |rollout: &&Rollout| {
         let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
         let switches = impact.switches.iter().filter(|(switch, _)| switch.group.as_ref() == Some(&rollout.group));
@@ -27,10 +31,16 @@ pub(super) fn rollouts(comparison: &Comparison<'_>, impact: &Impact) -> Vec<Requ
             agents: switches.map(|(_, agents)| agents).sum(),
             plan: plan_name(&rollout.plan),
             stages: stages.len(),
+            stage_agents: Vec::new(),
             soak_seconds: stages.iter().map(|stage| u64::from(stage.soak_seconds)).sum(),
         }
     };
-    comparison.started.iter().map(describe).collect()
+    let mut groups: Vec<_> = comparison.started.iter().map(describe).collect();
+    let staged: Vec<_> = groups.iter_mut().zip(&comparison.started).filter(|(group, _)| group.stages > 0).collect();
+    for (group, rollout) in staged.into_iter().take(COUNTED_GROUPS_MAX) {
+        group.stage_agents = agents_by_stage(comparison.after, rollout).await.iter().map(Vec::len).collect();
+    }
+    groups
 }
 
 /// Describes each object that differs.

@@ -33,7 +33,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    pub(crate) fn new(
+    pub(crate) async fn new(
         comparison: &Comparison<'_>,
         impact: &Impact,
         effect: &Effect,
@@ -41,7 +41,7 @@ impl Draft {
         routes: &NewRoutes,
         comment: Arc<str>,
     ) -> Self {
-        let (groups, edits) = (edits::rollouts(comparison, impact), edits::of(comparison));
+        let (groups, edits) = (edits::rollouts(comparison, impact).await, edits::of(comparison));
         let (title, consequences) = consequences::of(comparison, effect, additions, routes);
         let description = Description { consequences, groups, edits, effect: Effect::default() };
         Self { title, comment, description, secret: None }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::Stage;
+use ampora_raft::records::{Rollout, Stage};
 use ampora_rest::rollout_plans::StageAdvance;
 use ampora_rest::rollouts::{RolloutPreview, StageExample, StagePreview};
 use ampora_rollouts::census::is_unchanged;
@@ -29,15 +29,8 @@ pub async fn of(planned: Planned) -> Result<RolloutPreview, ChangeError> {
     let record = planned.outcome.rollout.and_then(|id| fleet.rollout(id));
     let record = record.ok_or(ChangeError::Internal("the change starts no rollout"))?;
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
-    let mut coverage = Coverage::default();
-    visit_members(fleet, &record.group, |agent| {
-        if agent.takes_part(&record.to) && !is_unchanged(fleet, record, agent) {
-            coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
-        }
-    })
-    .await;
-    let stages =
-        stages.iter().enumerate().map(|(index, stage)| stage_preview(fleet, stage, coverage.open(index, stage).1));
+    let added = agents_by_stage(fleet, record).await;
+    let stages = stages.iter().zip(added).map(|(stage, agents)| stage_preview(fleet, stage, agents));
     let started = planned.effect.starts.iter().find(|started| started.group == record.group);
     Ok(RolloutPreview {
         dry_run: true,
@@ -50,6 +43,19 @@ pub async fn of(planned: Planned) -> Result<RolloutPreview, ChangeError> {
         effect: planned.effect,
         region: None,
     })
+}
+
+/// Returns the agents that each stage of a new rollout would add.
+pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<UncoveredAgent>> {
+    let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
+    let mut coverage = Coverage::default();
+    visit_members(fleet, &record.group, |agent| {
+        if agent.takes_part(&record.to) && !is_unchanged(fleet, record, agent) {
+            coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
+        }
+    })
+    .await;
+    stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).1).collect()
 }
 
 fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {

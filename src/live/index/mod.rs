@@ -25,7 +25,7 @@ use immutable_chunkmap::map::Map;
 use self::entry::Assignments;
 pub use self::entry::{IndexedAgent, Shortfall};
 pub(crate) use self::prefetch::prefetched;
-pub use self::problems::{ProblemKind, SharedProblem};
+pub use self::problems::{ProblemKind, SharedProblem, error_filter};
 use self::redaction::Redactor;
 use self::tally::Tally;
 pub use self::trigrams::Trigrams;

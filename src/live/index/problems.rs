@@ -177,15 +177,22 @@ impl Cause {
             ProblemKind::Stranded => "config=stranded, state!=disconnected",
             ProblemKind::EndedPart => "config=ended_part, state!=disconnected",
         };
-        let test = match &self.pattern {
-            Some(pattern) if pattern.contains('*') => Test::Like(shorten(pattern).into()),
-            Some(message) => Test::Is(Arc::clone(message)),
-            None if self.kind.is_error() => return format!("{conditions}, !error"),
-            None => return conditions.to_owned(),
-        };
-        let key = Key::named("error");
-        format!("{conditions}, {}", Term { key, test })
+        match &self.pattern {
+            Some(pattern) => format!("{conditions}, {}", pattern_term(pattern)),
+            None if self.kind.is_error() => format!("{conditions}, !error"),
+            None => conditions.to_owned(),
+        }
     }
+}
+
+/// Returns a filter for the agents whose error differs from `message` at most in numbers, uids, addresses and times.
+pub fn error_filter(message: &str) -> String {
+    pattern_term(&message_pattern(message)).to_string()
+}
+
+fn pattern_term(pattern: &str) -> Term {
+    let test = if pattern.contains('*') { Test::Like(shorten(pattern).into()) } else { Test::Is(pattern.into()) };
+    Term { key: Key::named("error"), test }
 }
 
 /// Replaces each word that contains a digit with `*`. This removes numbers, uids, addresses and times.

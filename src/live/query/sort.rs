@@ -10,14 +10,14 @@ use ampora_raft::selector::{Field, Key, ReservedKey};
 use super::Column;
 use crate::index::{AgentIndex, IndexedAgent, prefetched};
 
-/// Only this many leading bytes of a value are compared, so that a sort key fits in a continuation token.
+/// Only this many leading bytes of a value and a name are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;
 
 /// The position of an agent in a sorted list. Keys always sort ascending; a descending [`Order`] inverts their value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SortKey {
     value: Vec<u8>,
-    /// The agent, which breaks ties between equal values.
+    /// The agent, which breaks ties between equal values and names.
     pub uid: InstanceUid,
 }
 
@@ -54,7 +54,7 @@ enum SortBy {
     Column(Column),
 }
 
-/// An order of agents. Agents without a value come last in both directions, and the uid breaks ties.
+/// An order of agents. Agents without a value come last in both directions. The name breaks ties, and then the uid.
 #[derive(Debug)]
 pub struct Order {
     by: SortBy,
@@ -97,9 +97,9 @@ impl Order {
     ) -> Vec<Arc<IndexedAgent>> {
         let mut page = BinaryHeap::new();
         let mut key = SortKey::default();
-        let is_by_name = self.by == SortBy::Column(Column::Attribute(Key::Field(Field::Name)));
+        let reads_names = self.by != SortBy::Uid;
         let touch = |agent: &&Arc<IndexedAgent>| {
-            if is_by_name { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
+            if reads_names { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
         };
         for agent in prefetched(agents, touch) {
             self.write_key(agent, &mut key);
@@ -140,6 +140,11 @@ impl Order {
             // appended 0, which is inverted to 0xff, moves `a` after `ab`.
             bytes.push(0);
             bytes[1..].iter_mut().for_each(|byte| *byte = !*byte);
+        }
+        if !matches!(self.by, SortBy::Uid | SortBy::Column(Column::Attribute(Key::Field(Field::Name)))) {
+            bytes.push(0);
+            bytes.extend(agent.name(self.role).as_bytes());
+            bytes.truncate(2 + VALUE_BYTES_MAX);
         }
     }
 }

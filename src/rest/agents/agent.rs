@@ -52,6 +52,11 @@ pub struct Agent {
     pub custom_capabilities_truncated: bool,
     pub health: Option<AgentHealth>,
     pub config: AgentConfig,
+    /// A filter for the agents with the same error, apart from numbers. It concerns the error of a failed
+    /// configuration, or else that of the health. Omitted if there is neither.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub error_filter: Option<String>,
     pub packages: Option<AgentPackages>,
     /// The group that the agent belongs to.
     pub group: Option<Arc<str>>,
@@ -132,7 +137,7 @@ pub struct AgentPackages {
 }
 
 /// A version by name and number.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DesiredVersion {
     pub name: Arc<str>,
     pub version: u32,

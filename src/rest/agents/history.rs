@@ -5,7 +5,7 @@ use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::AgentState;
+use super::{AgentState, DesiredVersion};
 use crate::OrOther;
 
 /// The query of `GET /agents/{uid}/history`.
@@ -53,6 +53,10 @@ pub struct HistoryItem {
     /// The event data. Its structure depends on `kind`.
     #[schema(value_type = std::collections::BTreeMap<String, Value>)]
     pub body: Value,
+    /// The version that the hash of a `config_status` event stands for. Omitted if it is not known any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub version: Option<DesiredVersion>,
 }
 
 /// A page of agents at a past time, in UID order.

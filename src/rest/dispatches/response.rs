@@ -125,7 +125,7 @@ impl ToSchema for Dispatch {
     }
 }
 
-/// The action of a dispatch. Exactly one field is set.
+/// The action of a dispatch. Exactly one of `agent`, `selector`, `listed` and `filter` is set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DispatchAction {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -156,6 +156,10 @@ pub struct DispatchTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = "uuid", nullable = false)]
     pub agent: Option<Uuid>,
+    /// The name of `agent`, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub agent_name: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub selector: Option<Arc<str>>,
@@ -211,6 +215,8 @@ impl DeliveryCounts {
 pub struct Delivery {
     #[schema(value_type = String, format = "uuid")]
     pub agent: Uuid,
+    /// Null if the agent has no name, or was forgotten.
+    pub agent_name: Option<Arc<str>>,
     /// A stable error code, optionally followed by a colon and the agent's message.
     pub error: Option<String>,
     pub finished_at: Option<String>,
@@ -231,6 +237,9 @@ pub struct DispatchDryRun {
     pub dry_run: bool,
     /// Agents that would get the instruction.
     pub eligible: usize,
+    /// The names of up to ten of these agents.
+    #[serde(default)]
+    pub examples: Vec<Arc<str>>,
     /// The targeted agents that would not get the instruction, by reason.
     pub skipped: Vec<SkippedAgents>,
 }

@@ -72,7 +72,9 @@ async fn list(
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
     let earliest = since.map(|text| parse_time_parameter(text, "/query/since")).transpose()?;
-    let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
+    let until = query.until.as_deref();
+    let end = until.map(|text| parse_time_parameter(text, "/query/until")).transpose()?;
+    let filters = [query.actor.as_deref(), query.kind.as_deref(), since, until, query.text.as_deref()];
     let page = PageRequest::new(LIST_ACTIVITY.signature.path, query.limit.as_deref(), &filters)?;
     let after = page.after(query.r#continue.as_deref())?;
     let view = api.backend.view();
@@ -87,6 +89,9 @@ async fn list(
         if record.at < earliest {
             let is_beyond_skew = record.at + CLOCK_SKEW_MAX_MS < earliest;
             return if is_beyond_skew { ScanStep::End } else { ScanStep::Skip };
+        }
+        if end.is_some_and(|end| record.at >= end) {
+            return ScanStep::Skip;
         }
         let activity = describe(&record, is_admin);
         if !matches_query(&activity, &query) {
@@ -127,6 +132,10 @@ fn matches_query(activity: &Activity, query: &ActivityQuery) -> bool {
     let actor = query.actor.as_deref();
     let kind = query.kind.as_deref();
     let action_kind = activity.action.split('.').next();
+    let texts =
+        [activity.actor.as_deref(), Some(&*activity.action), Some(&*activity.target), activity.message.as_deref()];
+    let has_text = |wanted: String| texts.iter().flatten().any(|text| text.to_lowercase().contains(&wanted));
     actor.is_none_or(|actor| activity.actor.as_deref() == Some(actor))
         && kind.is_none_or(|kind| action_kind == Some(kind))
+        && query.text.as_deref().map(str::to_lowercase).is_none_or(has_text)
 }

@@ -55,6 +55,10 @@ async fn changes_and_events_are_listed_in_one_order() {
     assert!(actions(&app, "?actor=rollout").await.is_empty());
     assert_eq!(actions(&app, "?since=2023-11-14T22:13:20Z").await, all_actions);
     assert!(actions(&app, "?since=2023-11-14T22:13:21Z").await.is_empty());
+    assert_eq!(actions(&app, "?until=2023-11-14T22:13:21Z").await, all_actions);
+    assert!(actions(&app, "?until=2023-11-14T22:13:20Z").await.is_empty());
+    assert_eq!(actions(&app, "?text=PROD").await, &all_actions[..3]);
+    assert!(actions(&app, "?text=hunter").await.is_empty());
     let first = get_activity(&app, "viewer", "?limit=3").await.ok(200);
     let next = first["continue"].as_str().unwrap();
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;

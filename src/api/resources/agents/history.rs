@@ -1,10 +1,15 @@
 //! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
 
+use std::collections::BTreeMap;
+
 use ampora_base::tasks::heavy;
 use ampora_base::timestamp::rfc3339;
 use ampora_history::reader::HistoryError;
+use ampora_live::row::desired_version;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_rest::agents::{HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
+use ampora_raft::records::AgentRecord;
+use ampora_rest::agents::{DesiredVersion, HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
 use ampora_time::WallTime;
@@ -23,6 +28,35 @@ use crate::http::reject::read_error;
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
+/// The releases that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
+/// Versions with equal files share a hash, so the rollouts of the agent's group come first, and of those the newest.
+#[derive(Default)]
+struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
+
+impl Offers {
+    fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
+        let desired = fleet.desired(agent);
+        let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
+        rollouts.sort_by_key(|rollout| desired.group.as_ref().is_none_or(|group| group.name != rollout.group));
+        let started = rollouts.iter().map(|rollout| (rollout.started_at, &rollout.to));
+        // The rollouts that brought these releases may have been removed.
+        let older = rollouts.iter().filter_map(|rollout| rollout.from.as_ref()).chain(&desired.version);
+        let mut offers = Self::default();
+        for (since, release) in started.chain(older.map(|release| (WallTime::ZERO, release))) {
+            let same_hash = offers.0.entry(agent.hash_of(release).to_string()).or_default();
+            same_hash.push((since, desired_version(agent, release)));
+        }
+        offers
+    }
+
+    /// Returns the version that had this hash at the wall time `at`.
+    fn version(&self, hash: &str, at: WallTime) -> Option<DesiredVersion> {
+        let same_hash = self.0.get(hash)?;
+        let (_, version) = same_hash.iter().find(|(since, _)| *since <= at).or(same_hash.first())?;
+        Some(version.clone())
+    }
+}
+
 /// Parses and redacts the JSON of a history event.
 pub(super) fn parse_body(item: &Item) -> Value {
     // Return an unparsable body as text instead of dropping the event.
@@ -35,14 +69,18 @@ pub(super) fn parse_body(item: &Item) -> Value {
     body
 }
 
-fn history_item(item: Item) -> HistoryItem {
+fn history_item(item: Item, offers: &Offers) -> HistoryItem {
+    let body = parse_body(&item);
+    let hash = body["hash"].as_str().filter(|_| item.kind == EventKind::ConfigStatus);
+    let version = hash.and_then(|hash| offers.version(hash, item.position.at));
     HistoryItem {
         at: rfc3339(item.position.at),
         node: item.node.0,
         seq: item.position.seq,
         stream: item.position.stream.to_string(),
         kind: item.kind.as_str().to_owned(),
-        body: parse_body(&item),
+        body,
+        version,
     }
 }
 
@@ -79,7 +117,11 @@ pub(super) async fn history(
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
-    let items = heavy(move || items.into_iter().map(history_item).collect());
+    let fleet = view.fleet.clone();
+    let items = heavy(move || {
+        let offers = fleet.agent(agent).map(|record| Offers::of(&fleet, record)).unwrap_or_default();
+        items.into_iter().map(|item| history_item(item, &offers)).collect()
+    });
     Ok(Json(HistoryList {
         r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,

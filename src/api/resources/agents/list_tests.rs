@@ -88,6 +88,28 @@ async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
 }
 
 #[tokio::test]
+async fn an_agent_leads_to_those_with_the_same_error_and_another_pid() {
+    let app = TestApp::new();
+    for (number, error) in [(1, "PID=7 exited"), (2, "PID=81 exited"), (3, "disk full")] {
+        app.report_health(app.add_agent(number, &[]), error);
+    }
+    let agent = app.get(&format!("/agents/{}", uid(1))).await.ok(200);
+    assert_eq!(app.filter_agents(agent["error_filter"].as_str().unwrap()).await, [1, 2]);
+}
+
+#[tokio::test]
+async fn agents_with_equal_values_are_sorted_by_name() {
+    let app = TestApp::new();
+    for (number, env) in [(9, "prod"), (10, "prod"), (11, "pro")] {
+        app.add_agent(number, &[("env", env)]);
+    }
+    for (sort, expected) in [("state", [10, 11, 9]), ("zone", [10, 11, 9]), ("env", [11, 10, 9]), ("-env", [10, 9, 11])]
+    {
+        assert_eq!(app.list_agents(&format!("sort={sort}")).await, expected, "{sort}");
+    }
+}
+
+#[tokio::test]
 async fn sorted_pages_list_each_agent_once() {
     let app = app_with_agents().await;
     assert_eq!(app.list_agents("sort=-last_change").await[0], 3);

@@ -30,6 +30,7 @@ mod tree;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::proposal::{NoteRead, RawBody};
 use ampora_raft::records::{AgentRecord, Role};
@@ -165,6 +166,11 @@ pub(crate) fn authorize_selector(selector: Option<&str>, role: Role) -> Result<(
         "/query/selector",
         "selecting by a label whose name suggests a secret requires the operator role",
     ))
+}
+
+/// Returns the redacted name of an agent, if it is known and has one.
+pub(crate) fn agent_name(fleet: &Fleet, uid: InstanceUid) -> Option<Arc<str>> {
+    Some(redact::shared(&fleet.agent(uid)?.description.name)).filter(|name| !name.is_empty())
 }
 
 /// Parses a UID path parameter.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_live::index::error_filter;
 use ampora_live::row::desired_version;
 use ampora_live::state::{StateContext, config_condition, config_error, withheld};
 use ampora_proto::capabilities;
@@ -90,6 +91,11 @@ impl<'a> AgentPresenter<'a> {
             self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
         let (last_seen, last_seen_exact) = self.last_seen(record);
         let description = &record.description;
+        let config = self.config(record, state);
+        let config_error = (config.why == ConfigCondition::Failed.into()).then(|| config.error.to_string());
+        let unhealthy = record.health.as_ref().filter(|health| !health.healthy);
+        let health_error = unhealthy.map(|health| redact::text(&health.last_error).into_owned());
+        let error = config_error.into_iter().chain(health_error).find(|error| !error.is_empty());
         Agent {
             instance_uid: record.uid,
             name: description.name.clone(),
@@ -116,7 +122,8 @@ impl<'a> AgentPresenter<'a> {
                 hint: failure::health_hint(record.uid, &health.last_error),
                 since: rfc3339(health.since),
             }),
-            config: self.config(record, state),
+            config,
+            error_filter: error.as_deref().map(error_filter),
             packages: packages(record),
             group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen),

@@ -172,6 +172,7 @@ async fn agent_response_has_every_documented_field() {
             "why": "failed",
             "hint": agent["config"]["hint"],
         },
+        "error_filter": "error=\"no such receiver\"",
         "packages": {"offered_hash": "ab", "installed": 1, "pending": 2, "failed": 3},
         "group": "all",
         "first_seen": wall_time,

@@ -376,3 +376,13 @@ async fn a_request_holds_the_edits_of_five_hundred_groups() {
     site.approved("POST /apply", body).await;
     assert_eq!(site.app.memory.view().fleet.groups(None).count(), 501);
 }
+
+#[tokio::test]
+async fn a_request_counts_the_agents_of_each_stage() {
+    let site = Site::new("always").await;
+    site.app.add_agent(3, &[("env", "prod")]);
+    let stages = json!([{"selector": "name=host-1"}, {"percent": 100}]);
+    let rollout = json!({"group": "prod", "configuration": {"name": "edge"}, "stages": stages});
+    let request = site.request("POST /rollouts", rollout).await;
+    assert_eq!(request["groups"][0]["stage_agents"], json!([1, 2]));
+}

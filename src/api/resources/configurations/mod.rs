@@ -6,6 +6,7 @@ mod draft;
 mod response;
 mod rollout;
 mod routes;
+mod search;
 pub(crate) mod secret_variables;
 #[cfg(test)]
 mod tests;
@@ -30,8 +31,8 @@ use ampora_raft::outcome::StoredVersion;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead};
 use ampora_raft::records::{Configuration, Release, Role, Version};
 use ampora_rest::configurations::{
-    ConfigurationList, ConfigurationListQuery, ConfigurationUser, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, UploadQuery,
-    VersionQuery, VersionWithFiles,
+    ConfigurationList, ConfigurationListQuery, ConfigurationSummary, ConfigurationUser, LIST_CONFIGURATIONS,
+    SHOW_CONFIGURATION, UploadQuery, VersionQuery, VersionWithFiles,
 };
 use ampora_rest::paging::PageQuery;
 use axum::Json;
@@ -57,8 +58,8 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ConfigurationListQuery>,
 ) -> Result<Json<ConfigurationList>, Problem> {
-    let text = query.text.as_deref();
-    let page = PageRequest::new(LIST_CONFIGURATIONS.signature.path, query.limit.as_deref(), &[text])?;
+    let (text, contains) = (query.text.as_deref(), query.contains.as_deref());
+    let page = PageRequest::new(LIST_CONFIGURATIONS.signature.path, query.limit.as_deref(), &[text, contains])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
@@ -66,11 +67,16 @@ async fn list(
     let index = api.index().await?;
     let found = index.fleet.configurations(after.as_deref());
     let found = found.filter(|item| name_contains(&item.name, text));
-    let (items, next_token) = take(found, &page, |item| item.name.as_bytes());
+    let (items, next_token) = if let Some(wanted) = contains {
+        let candidates = found.collect();
+        search::page(&api, &index.fleet, candidates, wanted, &page).await?
+    } else {
+        take(found.map(|item| (item, Vec::new())), &page, |(item, _)| item.name.to_string())
+    };
     let mut groups = groups_by_configuration(&index);
-    let items = items.into_iter().map(|item| {
+    let items = items.into_iter().map(|(item, matches)| {
         let used_by = groups.remove(&item.name).unwrap_or_default();
-        configuration_summary(item, used_by)
+        ConfigurationSummary { matches, ..configuration_summary(item, used_by) }
     });
     Ok(Json(ConfigurationList { applied_index: index.applied_index, r#continue: next_token, items: items.collect() }))
 }

@@ -27,6 +27,7 @@ pub(crate) fn configuration_summary(
     ConfigurationSummary {
         comment: newest.map_or_else(|| "".into(), |version| redact::shared(&version.comment)),
         hash: newest.map(|version| version.hash.to_string()),
+        matches: Vec::new(),
         name: configuration.name.clone(),
         newest: configuration.newest,
         updated_at: newest.map(|version| rfc3339(version.created_at)),

@@ -35,7 +35,9 @@ pub(in crate::resources) const RESOURCE: Resource = Resource {
 fn routes() -> Vec<Route> {
     let mut routes = check_and_delete_routes();
     routes.extend([
-        Route::new(LIST_CONFIGURATIONS, VIEWER, list).returns(200, "A page of results"),
+        Route::new(LIST_CONFIGURATIONS, VIEWER, list)
+            .description("With `contains`, a page may be short or empty and still have a `continue` token.")
+            .returns(200, "A page of results"),
         Route::new(SHOW_CONFIGURATION, VIEWER, show)
             .description("Versions are listed newest first.")
             .returns(200, "The configuration")

@@ -138,7 +138,7 @@ async fn create(
         recipients.check_max_affected(query.max_affected)?;
     }
     if query.is_dry_run() {
-        return Ok(Json(recipients.to_dry_run()).into_response());
+        return Ok(Json(recipients.to_dry_run(&index.fleet)).into_response());
     }
     let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);
     let proposal = CreateDispatch {
@@ -228,7 +228,7 @@ async fn list(
     Ok(Json(DispatchList {
         applied_index: view.applied_index,
         r#continue: next_token,
-        items: items.into_iter().map(|item| summarize(item)).collect(),
+        items: items.into_iter().map(|item| summarize(&view.fleet, item)).collect(),
     }))
 }
 

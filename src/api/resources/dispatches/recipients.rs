@@ -2,13 +2,17 @@
 
 use ampora_changes::scan::STRIDE;
 use ampora_live::index::AgentIndex;
-use ampora_raft::fleet::supports_action;
+use ampora_raft::fleet::{Fleet, supports_action};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Action;
 use ampora_rest::agents::AgentState;
 use ampora_rest::dispatches::{DispatchDryRun, SkipReason, SkippedAgents};
 
 use crate::http::problem::{Code, Problem};
+use crate::resources::agents::agent_name;
+
+/// The maximum number of agents that a dry run names.
+const EXAMPLES_MAX: usize = 10;
 
 /// The chosen agents, divided by whether the instruction reaches them.
 #[derive(Debug, Default)]
@@ -78,11 +82,12 @@ impl Recipients {
         }
     }
 
-    pub(super) fn to_dry_run(&self) -> DispatchDryRun {
+    pub(super) fn to_dry_run(&self, fleet: &Fleet) -> DispatchDryRun {
         DispatchDryRun {
             disconnected: self.disconnected,
             dry_run: true,
             eligible: self.agents.len(),
+            examples: self.agents.iter().take(EXAMPLES_MAX).filter_map(|uid| agent_name(fleet, *uid)).collect(),
             skipped: skipped_by_reason(self.offline, self.incapable),
         }
     }

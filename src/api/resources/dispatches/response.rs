@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target};
 use ampora_rest::dispatches::{
@@ -15,6 +16,7 @@ use ampora_view::redact;
 use super::recipients::skipped_by_reason;
 use crate::http::backend::View;
 use crate::http::paging::{self, PageRequest};
+use crate::resources::agents::agent_name;
 
 fn progress(bulk: &Bulk) -> DispatchProgress {
     DispatchProgress {
@@ -28,7 +30,7 @@ fn progress(bulk: &Bulk) -> DispatchProgress {
     }
 }
 
-pub(crate) fn summarize(dispatch: &Dispatch) -> DispatchSummary {
+pub(crate) fn summarize(fleet: &Fleet, dispatch: &Dispatch) -> DispatchSummary {
     let counts = dispatch.counts;
     let bulk = dispatch.target.bulk();
     let (state, finished_at) = match dispatch.state {
@@ -52,7 +54,7 @@ pub(crate) fn summarize(dispatch: &Dispatch) -> DispatchSummary {
         finished_at,
         id: dispatch.id.to_string(),
         state,
-        target: target_body(&dispatch.target),
+        target: target_body(fleet, &dispatch.target),
         progress: bulk.map(progress),
         eligible: bulk.map(|bulk| bulk.eligible),
         skipped: bulk.map(|bulk| skipped_by_reason(bulk.offline, bulk.incapable)),
@@ -74,13 +76,13 @@ fn action_body(action: &Action) -> DispatchAction {
     }
 }
 
-fn target_body(target: &Target) -> DispatchTarget {
+fn target_body(fleet: &Fleet, target: &Target) -> DispatchTarget {
     let mut body = DispatchTarget {
         selector: target.selector().map(|selector| redact::selector(&selector.source)),
         ..DispatchTarget::default()
     };
     match target {
-        Target::Agent(uid) => body.agent = Some(*uid),
+        Target::Agent(uid) => (body.agent, body.agent_name) = (Some(*uid), agent_name(fleet, *uid)),
         Target::Selector(_) => {}
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}
@@ -104,7 +106,7 @@ pub(super) fn describe_dispatch(
     let deliveries = view.fleet.deliveries(dispatch.id, after);
     let (deliveries, next_token) = paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
     rest::Dispatch {
-        summary: summarize(dispatch),
+        summary: summarize(&view.fleet, dispatch),
         page: rest::DeliveryPage {
             applied_index: view.applied_index,
             r#continue: next_token,
@@ -121,6 +123,7 @@ pub(crate) fn describe_delivery(view: &View, delivery: &Delivery) -> rest::Deliv
     });
     rest::Delivery {
         agent: delivery.agent,
+        agent_name: agent_name(&view.fleet, delivery.agent),
         error: delivery_error(&delivery.state),
         finished_at: delivery.finished_at.map(rfc3339),
         owner_node: owner.map(|node| node.0),

@@ -24,7 +24,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
         "id": id,
         "state": "active",
         "action": {"restart": {}},
-        "target": {"agent": uid},
+        "target": {"agent": uid, "agent_name": "host-1"},
         "expanding": false,
         "counts": {"queued": 1, "sent": 0, "succeeded": 0, "failed": 0, "expired": 0, "cancelled": 0},
         "created_at": "2023-11-14T22:13:20.000Z",
@@ -33,6 +33,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
         "finished_at": null,
         "deliveries": [{
             "agent": uid,
+            "agent_name": "host-1",
             "state": "queued",
             "owner_node": 1,
             "queued_at": "2023-11-14T22:13:20.000Z",
@@ -114,7 +115,10 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     let dry_run = app.write(Method::POST, "/dispatches?dry_run=true").json(&restart(3)).send().await.ok(200);
     assert_eq!(
         dry_run,
-        json!({"dry_run": true, "eligible": 3, "disconnected": 0, "skipped": [{"count": 1, "reason": "lacks_capability"}]})
+        json!({
+            "dry_run": true, "eligible": 3, "examples": ["host-1", "host-2", "host-3"], "disconnected": 0,
+            "skipped": [{"count": 1, "reason": "lacks_capability"}],
+        })
     );
     let list = app.get("/dispatches").await.ok(200);
     assert_eq!(list["items"], json!([]));

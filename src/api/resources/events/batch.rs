@@ -224,7 +224,7 @@ impl BatchBuilder<'_> {
         }
         for id in new.changed_dispatches(old) {
             if let Some(dispatch) = new.dispatch(id) {
-                self.add(LiveKind::DispatchChanged, &dispatches::response::summarize(dispatch));
+                self.add(LiveKind::DispatchChanged, &dispatches::response::summarize(new, dispatch));
             }
             self.unreported.remove(&Subject::Dispatch(id));
         }

@@ -26,6 +26,7 @@ const ADOPT_TITLE: &str =
     "After --take-over, adopt and assign that configuration, then remove config_files on the host";
 
 const ADOPT_COMMANDS: &str = "\
+# To keep each ${env:NAME}, first add to the collector's file: extensions: {opamp: {reports_raw_config: true}}
 ampora agents adopt AGENT edge
 ampora groups put edge --selector host.name=AGENT --config edge --telemetry on";
 

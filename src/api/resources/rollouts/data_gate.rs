@@ -10,6 +10,7 @@ use ampora_raft::records::{DataCheck, ExpectedDrop};
 use ampora_rest::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
 use ampora_view::redact;
 
+use crate::resources::agents::agent_name;
 use crate::resources::flow::values::{signal_name, signal_rates};
 
 const MINUTE_MS: u64 = 60_000;
@@ -43,7 +44,7 @@ pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> RolloutData {
 
 /// Returns the name of the first of some agents, if it has one.
 pub(super) fn example_name(fleet: &Fleet, examples: &[InstanceUid]) -> Option<Arc<str>> {
-    Some(redact::shared(&fleet.agent(*examples.first()?)?.description.name)).filter(|name| !name.is_empty())
+    agent_name(fleet, *examples.first()?)
 }
 
 fn side_body(figures: &Figures) -> DataSide {

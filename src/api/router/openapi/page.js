@@ -130,7 +130,8 @@ function entry(method, path, operation) {
 
 function show() {
   const search = el("input", { type: "search", placeholder: "search paths, words, roles", "aria-label": "search" });
-  const about = el("p", { class: "note" }, "version " + spec.info.version + " · ", el("a", { href: "/api/v1/openapi.json" }, "openapi.json"));
+  const about = el("p", { class: "note" }, "version " + spec.info.version + " · ", el("a", { href: "/api/v1/openapi.json" }, "openapi.json"),
+    " · ", el("a", { href: "/" }, "dashboard"));
   page.replaceChildren(el("h1", {}, spec.info.title), about, prose(spec.info.description), search);
   const entries = [];
   for (const tag of spec.tags) {

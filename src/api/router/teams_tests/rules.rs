@@ -77,6 +77,15 @@ async fn pruning_stays_inside_the_team_of_the_caller() {
 }
 
 #[tokio::test]
+async fn a_search_finds_nothing_in_the_files_of_another_team() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    for (caller, found) in [(OURS, 0), (THEIRS, 1)] {
+        let listed = read(&app, caller, &format!("/configurations?contains={THEIRS}:4317")).await;
+        assert_eq!(listed["items"].as_array().unwrap().len(), found, "{caller}");
+    }
+}
+
+#[tokio::test]
 async fn a_team_reads_a_configuration_without_a_team_but_cannot_change_it() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
     let listed = read(&app, OURS, "/configurations").await;

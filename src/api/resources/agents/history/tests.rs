@@ -56,6 +56,22 @@ async fn item_has_time_node_and_body() {
 }
 
 #[tokio::test]
+async fn the_status_of_a_configuration_names_its_version() {
+    let app = TestApp::new();
+    let uid = app.add_agent(1, &[]);
+    let mut hashes = vec![json!("00")];
+    for body in ["a: 1\n", "a: 2\n"] {
+        hashes.push(app.upload_version("edge", body).await["hash"].clone());
+        app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}})).await;
+    }
+    let event = |(seq, hash)| Item { body: json!({"hash": hash}).to_string(), ..item(seq, EventKind::ConfigStatus) };
+    app.set_history(uid, (1..).zip(hashes).map(event).collect());
+    let page = app.get(&format!("/agents/{uid}/history")).await.ok(200);
+    let versions: Vec<_> = page["items"].as_array().unwrap().iter().map(|item| item["version"].clone()).collect();
+    assert_eq!(versions, [json!({"name": "edge", "version": 2}), json!({"name": "edge", "version": 1}), Value::Null]);
+}
+
+#[tokio::test]
 async fn pagination_returns_all_items() {
     let app = app();
     let mut pages = Vec::new();

@@ -60,3 +60,24 @@ async fn a_configuration_is_deleted_when_no_group_uses_it() {
     missing.problem(404, "configuration_not_found");
     assert_eq!(app.upload_version("edge", "a: 1\n").await["version"], 1);
 }
+
+#[tokio::test]
+async fn search_reads_the_redacted_versions_that_matter() {
+    let app = TestApp::new();
+    for host in ["unused", "assigned", "newest"] {
+        app.upload_version("edge", &format!("password: hunter22\na:\n  endpoint: {host}.example.com\n")).await;
+    }
+    app.upload_version("gateway", "a: 1\n").await;
+    app.upload_version("relay", "a: Relay.Example.com\n").await;
+    put_group(&app, "all", json!({"selector": "*", "configuration": {"name": "edge", "version": 2}})).await;
+    let search = async |query: &str| app.get(&format!("/configurations?contains={query}")).await.ok(200);
+
+    let first = search("EXAMPLE.com&limit=1").await;
+    let line = |version: u32, text: &str| json!({"version": version, "file": "", "line": 3, "text": text});
+    let lines = json!([line(3, "endpoint: newest.example.com"), line(2, "endpoint: assigned.example.com")]);
+    assert_eq!(first["items"][0]["matches"], lines);
+    let second = search(&format!("EXAMPLE.com&limit=1&continue={}", first["continue"].as_str().unwrap())).await;
+    assert_eq!((&second["items"][0]["name"], &second["continue"]), (&json!("relay"), &Value::Null));
+    assert_eq!(search("hunter").await["items"], json!([]));
+    assert!(!search("password").await["items"][0]["matches"].to_string().contains("hunter"));
+}
