@@ -226,7 +226,7 @@ pub struct ClientArgs {
     /// Another cluster, or `all`; for status, agents, groups and rollouts
     #[arg(long, value_name = "NAME", global = true)]
     pub region: Option<String>,
-    /// Output format: table, wide, json, yaml or name; json and yaml print the REST response
+    /// Output format: table, wide, name, or the REST response as json, yaml or csv
     /// [default: table]
     #[arg(short, long, value_name = "FORMAT", global = true, value_enum, hide_possible_values = true)]
     pub output: Option<Format>,
@@ -258,6 +258,8 @@ pub enum Format {
     Json,
     /// The REST response as YAML.
     Yaml,
+    /// The items of the REST response as CSV.
+    Csv,
     /// Only names, one per line.
     Name,
 }

@@ -172,7 +172,7 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
     agent.report_unhealthy("");
     agent.report_healthy();
     let printed = restart.wait_for_output().ok();
-    assert_contains(&printed, &["deliveries  1 succeeded\n", &agent.uid.to_string()]);
+    assert_contains(&printed, &["deliveries  1 succeeded\n", "target      host-1", "\nhost-1"]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use ampora_base::timestamp::parse_rfc3339;
 use ampora_time::WallTime;
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::text::escape;
 
@@ -34,6 +35,11 @@ pub(super) fn optional(value: Option<impl Display>) -> String {
 /// Formats values as one cell.
 pub(super) fn joined(values: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
     cell(values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(separator))
+}
+
+/// Formats an agent by its name, or by its uid if it has none.
+pub(super) fn name_or_uid(name: Option<&str>, uid: Uuid) -> String {
+    name.and_then(unless_empty).unwrap_or_else(|| uid.to_string())
 }
 
 /// Formats a flag as `yes` or `no`.

@@ -10,8 +10,8 @@ use ampora_collector::files::holds_for_part;
 use ampora_proto::config::{File, Files};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rest::configurations::{
-    CREATE_VERSION, Configuration, ConfigurationList, CreatedVersion, DELETE_CONFIGURATION, FileWithBody,
-    LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
+    CREATE_VERSION, Configuration, ConfigurationList, ConfigurationListQuery, CreatedVersion, DELETE_CONFIGURATION,
+    FileWithBody, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
 };
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +20,7 @@ use http::StatusCode;
 
 use self::upload::Content;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
-use super::cells::{age, cell, optional, short_hash, unless_empty};
+use super::cells::{age, cell, joined, optional, short_hash, unless_empty};
 use super::error::ClientError;
 use super::http::Client;
 use super::output::Renderers;
@@ -102,6 +102,9 @@ pub struct PutArgs {
 /// Arguments of `configs list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
+    /// Only configurations with this text in their newest version, or in one that a group uses
+    #[arg(long, value_name = "TEXT")]
+    contains: Option<String>,
     #[command(flatten)]
     limit: LimitArgs,
     #[command(flatten)]
@@ -137,6 +140,8 @@ const VERSIONS: Renderers<Configuration> = Renderers {
     names: |configuration| configuration.versions.iter().map(|item| version_name(&item.name, item.version)).collect(),
 };
 
+const MATCHES: Renderers<ConfigurationList> = Renderers { text: matches_text, names: LIST.names };
+
 const DETAILS: Renderers<VersionWithFiles> =
     Renderers { text: details_text, names: |shown| vec![version_name(&shown.name, shown.version)] };
 
@@ -156,8 +161,10 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
     match command {
         ConfigsCommand::Put(args) => put(context, args).await,
         ConfigsCommand::List(args) => {
-            let fetch = async || client.list(LIST_CONFIGURATIONS.call(), args.limit.limit).await;
-            watch::show(context, args.watch, LIST, fetch).await
+            let renderers = if args.contains.is_some() { MATCHES } else { LIST };
+            let query = ConfigurationListQuery { contains: args.contains, ..ConfigurationListQuery::default() };
+            let fetch = async || client.list(LIST_CONFIGURATIONS.call().query(&query), args.limit.limit).await;
+            watch::show(context, args.watch, renderers, fetch).await
         }
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
@@ -176,7 +183,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
 /// Reports the deletion of a configuration or a group.
 pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(), CliError> {
     // The response has no body, so there is nothing to print as JSON or YAML.
-    if matches!(context.output.format, Format::Json | Format::Yaml) {
+    if matches!(context.output.format, Format::Json | Format::Yaml | Format::Csv) {
         return Ok(());
     }
     context.show(&name.into(), DELETED)
@@ -235,6 +242,19 @@ pub(super) fn file_bytes(file: &FileWithBody) -> Vec<u8> {
 
 fn version_name(configuration: &str, number: u32) -> String {
     cell(format_args!("{configuration}@{number}"))
+}
+
+fn matches_text(list: &ConfigurationList, options: &RenderOptions) -> String {
+    let lines: Vec<_> = list.items.iter().flat_map(|item| item.matches.iter().map(move |line| (item, line))).collect();
+    Table::new(&lines, options)
+        .column("VERSION", |(item, line)| version_name(&item.name, line.version))
+        .column("ASSIGNED TO", |(item, line)| {
+            joined(item.used_by.iter().filter(|user| user.version == line.version).map(|user| &user.group), ", ")
+        })
+        .wide("FILE", |(_, line)| &line.file)
+        .column("LINE", |(_, line)| line.line)
+        .column("TEXT", |(_, line)| &line.text)
+        .render("no configuration contains this text outside its secrets")
 }
 
 fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {

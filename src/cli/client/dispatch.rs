@@ -3,14 +3,14 @@
 //! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
 
 use ampora_rest::dispatches::{
-    CANCEL_DISPATCH, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchList, DispatchStop,
+    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchList, DispatchStop,
     DispatchSummary, DispatchTarget, LIST_DISPATCHES, SHOW_DISPATCH, SkipReason, SkippedAgents,
 };
 use clap::Subcommand;
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
-use super::cells::{age, cell, joined, optional};
+use super::cells::{age, cell, joined, name_or_uid, optional};
 use super::output::Renderers;
 use super::table::Table;
 use super::text::{RenderOptions, card, counted};
@@ -101,7 +101,7 @@ fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) 
     ];
     lines.extend(summary.skipped.as_deref().and_then(skipped_text).map(|text| ("skipped", text)));
     lines.extend(summary.progress.as_ref().and_then(|progress| progress.batch).map(|batch| ("batch", cell(batch))));
-    lines.extend(stop_reason(summary).map(|text| ("stopped", text)));
+    lines.extend(stop_reason(summary, &page.deliveries).map(|text| ("stopped", text)));
     lines.push(match &summary.finished_at {
         Some(at) => ("finished", age(at)),
         None => ("expires", cell(&summary.expires_at)),
@@ -110,7 +110,8 @@ fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) 
         return card(&lines);
     }
     let table = Table::new(&page.deliveries, options)
-        .column("AGENT", |delivery| delivery.agent)
+        .column("AGENT", |delivery| name_or_uid(delivery.agent_name.as_deref(), delivery.agent))
+        .wide("UID", |delivery| delivery.agent)
         .column("STATE", |delivery| &delivery.state)
         .column("NODE", |delivery| optional(delivery.owner_node))
         .column("QUEUED", |delivery| age(&delivery.queued_at))
@@ -134,7 +135,8 @@ fn action_text(action: &DispatchAction) -> &'static str {
 fn target_text(target: &DispatchTarget) -> String {
     let condition = target.selector.as_ref().or(target.filter.as_ref());
     let agents_text = |count: u32| counted(count.into(), "agent", "agents");
-    match (target.agent.map(cell).or(condition.map(cell)), target.excepted.unwrap_or_default()) {
+    let agent = target.agent.map(|uid| name_or_uid(target.agent_name.as_deref(), uid));
+    match (agent.or(condition.map(cell)), target.excepted.unwrap_or_default()) {
         (None, _) => agents_text(target.listed.unwrap_or_default()),
         (Some(text), 0) => text,
         (Some(text), excepted) => format!("{text} except {}", agents_text(excepted)),
@@ -152,15 +154,16 @@ pub(super) fn skipped_text(skipped: &[SkippedAgents]) -> Option<String> {
 }
 
 /// Describes why a bulk action was stopped; `None` if it was not.
-pub(super) fn stop_reason(dispatch: &DispatchSummary) -> Option<String> {
+pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Option<String> {
     let progress = dispatch.progress.as_ref()?;
     Some(match progress.stopped.as_ref()? {
         DispatchStop::Unhealthy => {
             let agents = counted(progress.unhealthy.len() as u64, "agent was", "agents were");
-            format!(
-                "{agents} not healthy after the restart, such as {}",
-                joined(progress.unhealthy.iter().take(3), ", ")
-            )
+            let examples = progress.unhealthy.iter().take(3).map(|uid| {
+                let delivery = deliveries.iter().find(|delivery| delivery.agent == *uid);
+                name_or_uid(delivery.and_then(|delivery| delivery.agent_name.as_deref()), *uid)
+            });
+            format!("{agents} not healthy after the restart, such as {}", joined(examples, ", "))
         }
         DispatchStop::Incomplete => "the request was interrupted, and nothing was sent".to_owned(),
         reason @ (DispatchStop::Cancelled | DispatchStop::Other(_)) => cell(reason),
@@ -190,7 +193,7 @@ fn deliveries_text(dispatch: &DispatchSummary) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use ampora_rest::dispatches::{Delivery, DeliveryPage, DispatchState, Empty};
+    use ampora_rest::dispatches::{DeliveryPage, DispatchState, Empty};
     use insta::assert_snapshot;
     use uuid::Uuid;
 
@@ -220,6 +223,7 @@ pub(super) mod tests {
     fn details_precede_the_deliveries() {
         let succeeded = Delivery {
             agent: Uuid::from_u128(1),
+            agent_name: Some("web-1".into()),
             error: None,
             finished_at: Some("1970-01-01T00:00:20.000Z".to_owned()),
             owner_node: Some(1),
@@ -229,6 +233,7 @@ pub(super) mod tests {
         };
         let failed = Delivery {
             agent: Uuid::from_u128(2),
+            agent_name: None,
             error: Some("lacks_capability".to_owned()),
             owner_node: None,
             sent_at: None,

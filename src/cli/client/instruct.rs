@@ -8,8 +8,8 @@ use ampora_raft::selector::Selector;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::client::Reply;
 use ampora_rest::dispatches::{
-    CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Dispatch, DispatchDryRun, DispatchState, DispatchSummary, NewAction,
-    NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
+    CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Delivery, Dispatch, DispatchDryRun, DispatchState, DispatchSummary,
+    NewAction, NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
 };
 use ampora_rest::paging::PageQuery;
 use base64::Engine;
@@ -20,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::CommandContext;
 use super::args::one_of;
 use super::bulk::{self, BulkArgs};
-use super::cells::cell;
+use super::cells::{cell, joined};
 use super::dispatch;
 use super::error::ClientError;
 use super::naming::{AgentName, parse_agent_name};
@@ -188,7 +188,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
         }
     };
     context.show(&finished, dispatch::DETAILS)?;
-    ensure_succeeded(&id, &finished.body.summary).map_err(CliError::from)
+    ensure_succeeded(&id, &finished.body.summary, &finished.body.page.deliveries).map_err(CliError::from)
 }
 
 async fn target(context: &CommandContext, args: &InstructArgs) -> Result<NewTarget, ClientError> {
@@ -215,6 +215,10 @@ const DRY_RUN: Renderers<(DispatchDryRun, &str)> = Renderers {
 fn dry_run_text(dry_run: &DispatchDryRun, effect: &str) -> String {
     let eligible = agents_text(dry_run.eligible);
     let mut text = format!("nothing was done: {eligible} {effect}\n");
+    if !dry_run.examples.is_empty() {
+        let more = if dry_run.eligible > dry_run.examples.len() { ", …" } else { "" };
+        text.push_str(&format!("agents: {}{more}\n", joined(&dry_run.examples, ", ")));
+    }
     if dry_run.disconnected > 0 {
         text.push_str(&format!("{} of them only after connecting again\n", dry_run.disconnected));
     }
@@ -266,9 +270,9 @@ fn progress_text(id: &str, dispatch: &DispatchSummary) -> String {
 
 /// Fails if the dispatch was stopped, skipped all matching agents, or has a delivery that did not succeed. A dispatch
 /// that matched no agent succeeds.
-fn ensure_succeeded(id: &str, dispatch: &DispatchSummary) -> Result<(), ClientError> {
+fn ensure_succeeded(id: &str, dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Result<(), ClientError> {
     let counts = &dispatch.counts;
-    if let Some(reason) = dispatch::stop_reason(dispatch) {
+    if let Some(reason) = dispatch::stop_reason(dispatch, deliveries) {
         return Err(ClientError::Undelivered(format!("dispatch {id} was stopped: {reason}")));
     }
     if let Some(skipped) = dispatch.skipped.as_deref().and_then(dispatch::skipped_text).filter(|_| counts.total() == 0)
@@ -335,25 +339,27 @@ mod tests {
             SkippedAgents { count: 30, reason: SkipReason::Offline },
             SkippedAgents { count: 1, reason: SkipReason::LacksCapability },
         ];
-        let dry_run = DispatchDryRun { disconnected: 0, dry_run: true, eligible: 12, skipped };
+        let dry_run =
+            DispatchDryRun { disconnected: 0, dry_run: true, eligible: 12, examples: vec!["web-1".into()], skipped };
         assert_eq!(
             dry_run_text(&dry_run, "would be restarted"),
             "nothing was done: 12 agents would be restarted\n\
+             agents: web-1, …\n\
              skipped: 30 not connected, 1 without the capability\n"
         );
     }
 
     #[test]
     fn dispatch_succeeds_if_it_is_empty_or_all_deliveries_succeed() {
-        assert!(ensure_succeeded("7", &restart(2, 0)).is_ok());
-        assert!(ensure_succeeded("7", &restart(0, 0)).is_ok());
-        let error = ensure_succeeded("7", &restart(2, 1)).unwrap_err();
+        assert!(ensure_succeeded("7", &restart(2, 0), &[]).is_ok());
+        assert!(ensure_succeeded("7", &restart(0, 0), &[]).is_ok());
+        let error = ensure_succeeded("7", &restart(2, 1), &[]).unwrap_err();
         assert_eq!(error.to_string(), "dispatch 7: 1 of 3 deliveries did not succeed");
-        let error = ensure_succeeded("7", &restart(0, 1)).unwrap_err();
+        let error = ensure_succeeded("7", &restart(0, 1), &[]).unwrap_err();
         assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
         let none = DeliveryCounts::default();
         for counts in [DeliveryCounts { expired: 1, ..none }, DeliveryCounts { cancelled: 1, ..none }] {
-            assert!(ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }).is_err());
+            assert!(ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }, &[]).is_err());
         }
     }
 }

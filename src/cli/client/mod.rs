@@ -15,7 +15,10 @@ use self::{
     http::Client,
     output::{Output, Renderers},
 };
-use super::{CliError, ProcessContext, args::ConnectionArgs};
+use super::{
+    CliError, ProcessContext,
+    args::{ConnectionArgs, Format},
+};
 
 mod agents;
 pub mod args;
@@ -32,6 +35,7 @@ mod cluster;
 mod configs;
 mod connect;
 mod contexts;
+mod csv;
 mod dashboard;
 mod demo;
 mod directory;
@@ -105,7 +109,8 @@ impl CommandContext {
         if !missing_regions.is_empty() && !self.output.is_human_readable() {
             print_note(missing_regions.trim_end());
         }
-        if self.output.is_human_readable() && reply.json.get("continue").is_some_and(Value::is_string) {
+        let hides_cursor = self.output.is_human_readable() || self.output.format == Format::Csv;
+        if hides_cursor && reply.json.get("continue").is_some_and(Value::is_string) {
             print_note("there are more: raise --limit");
         }
         Ok(())

@@ -6,11 +6,12 @@ use ampora_rest::client::Reply;
 use ampora_time::WallTime;
 use serde_json::Value;
 
+use super::csv;
 use super::error::ClientError;
 use super::text::{RenderOptions, escape, escape_json, escape_lines};
 use crate::{CliError, args::Format, print};
 
-/// The functions that turn a command's response into text, for the formats other than JSON and YAML.
+/// The functions that turn a command's response into text, for the formats other than JSON, YAML and CSV.
 pub(super) struct Renderers<T> {
     /// Renders `-o table` and `-o wide`.
     pub(super) text: fn(&T, &RenderOptions) -> String,
@@ -50,6 +51,7 @@ impl Output {
             Format::Table | Format::Wide => (renderers.text)(&reply.body, &self.options(now)),
             Format::Json => format!("{}\n", escape_json(&reply.json)),
             Format::Yaml => to_yaml(&reply.json)?,
+            Format::Csv => csv::of(&reply.json),
             Format::Name => (renderers.names)(&reply.body).iter().map(|name| format!("{}\n", escape(name))).collect(),
         })
     }
@@ -134,6 +136,7 @@ mod tests {
         assert_eq!(rendered(Format::Wide, &response), "wide\n");
         assert_eq!(rendered(Format::Json, &response), "{\n  \"a\": 1\n}\n");
         assert_eq!(rendered(Format::Yaml, &response), "a: 1\n");
+        assert_eq!(rendered(Format::Csv, &response), "a\r\n1\r\n");
         assert_eq!(rendered(Format::Name, &response), "1\nb\n");
     }
 

@@ -60,6 +60,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         last_seen_exact: false,
         last_change: A_MINUTE_AGO.to_owned(),
         dry_run: None,
+        error_filter: None,
         would_change: None,
         effect: None,
         region: None,

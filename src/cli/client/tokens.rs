@@ -155,7 +155,7 @@ pub(super) fn confirm_removal(context: &CommandContext, id: &str, text: &str) ->
         Format::Table | Format::Wide => print(&format!("{text}\n")),
         Format::Name => print(&format!("{}\n", cell(id))),
         // The response has no body.
-        Format::Json | Format::Yaml => Ok(()),
+        Format::Json | Format::Yaml | Format::Csv => Ok(()),
     }
 }
 

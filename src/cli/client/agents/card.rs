@@ -35,7 +35,8 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     lines.extend(health_lines(agent.health.as_ref(), options));
     lines.extend(config_lines(&agent.config, options));
     lines.extend(flow_text.clone().map(|text| ("flow", text)));
-    lines.extend(agent.packages.as_ref().map(|AgentPackages { installed, pending, failed, .. }| {
+    let packages = agent.packages.as_ref().filter(|it| [it.installed, it.pending, it.failed] != [0; 3]);
+    lines.extend(packages.map(|AgentPackages { installed, pending, failed, .. }| {
         ("packages", format!("{installed} installed, {pending} pending, {failed} failed"))
     }));
     let labels = agent.labels.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();

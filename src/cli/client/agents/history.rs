@@ -71,9 +71,10 @@ fn summarize(item: &HistoryItem) -> String {
         }
         "config_status" => {
             let status = body_field("status").unwrap_or_default();
+            let version = item.version.as_ref().map_or(hash, cell);
             Some(match body_field("error") {
-                Some(error) => format!("{status} {hash}: {error}"),
-                None => format!("{status} {hash}"),
+                Some(error) => format!("{status} {version}: {error}"),
+                None => format!("{status} {version}"),
             })
         }
         "effective_config" => Some(hash),

@@ -4,7 +4,7 @@ use ampora_rest::agents::{Agent, FORGET_AGENT, LabelsQuery, PUT_LABELS, SHOW_AGE
 use ampora_rest::changes::ChangeQuery;
 use clap::Args;
 
-use crate::client::cells::{cell, optional};
+use crate::client::cells::{cell, name_or_uid, optional};
 use crate::client::change::EffectArgs;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
@@ -105,13 +105,13 @@ fn label_result_text(agent: &Agent) -> String {
         [] => "no labels".to_owned(),
         labels => labels.join(", "),
     };
-    let uid = agent.instance_uid;
+    let name = name_or_uid(Some(&agent.name), agent.instance_uid);
     if agent.dry_run == Some(true) {
         let effect = effect::optional_text(agent.effect.as_ref(), Run::Dry);
-        return format!("{uid} would have {labels}\n{effect}{DRY_RUN_NOTICE}");
+        return format!("{name} would have {labels}\n{effect}{DRY_RUN_NOTICE}");
     }
     let effect = effect::optional_text(agent.effect.as_ref(), Run::Real);
-    format!("{uid} has {labels}, group {}\n{effect}", optional(agent.group.as_ref()))
+    format!("{name} has {labels}, group {}\n{effect}", optional(agent.group.as_ref()))
 }
 
 /// Forgets an agent.
@@ -122,7 +122,7 @@ pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result
         Format::Table | Format::Wide => print(&format!("{uid} forgotten\n")),
         Format::Name => print(&format!("{uid}\n")),
         // The response has no body.
-        Format::Json | Format::Yaml => Ok(()),
+        Format::Json | Format::Yaml | Format::Csv => Ok(()),
     }
 }
 
@@ -185,11 +185,10 @@ mod tests {
     #[test]
     fn output_shows_labels_and_dry_run_effect() {
         let mut agent =
-            Agent { group: Some("g".into()), server_labels: labels(&[("a", "1"), ("b", "")]), ..agent(1, "") };
-        let uid = agent.instance_uid;
-        assert_eq!(label_result_text(&agent), format!("{uid} has a=1, b=, group g\n"));
+            Agent { group: Some("g".into()), server_labels: labels(&[("a", "1"), ("b", "")]), ..agent(1, "web-1") };
+        assert_eq!(label_result_text(&agent), "web-1 has a=1, b=, group g\n");
         agent.token_labels = labels(&[("a", "1")]);
-        assert_eq!(label_result_text(&agent), format!("{uid} has a=1 (from its token), b=, group g\n"));
+        assert_eq!(label_result_text(&agent), "web-1 has a=1 (from its token), b=, group g\n");
         agent.effect = Some(Effect { changed: 1, ..Effect::default() });
         assert!(label_result_text(&agent).ends_with("group g\n1 agent will get another configuration\n"));
         agent.dry_run = Some(true);

@@ -263,6 +263,7 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     let is_filtered = state.is_some() || [&expression, &selector, &text, &group].into_iter().any(Option::is_some);
     let events = watch::agent_events(expression.clone(), None);
     let state = state.map(|state| state.to_string());
+    let sort = sort.or_else(|| context.output.is_human_readable().then(|| "name".to_owned()));
     let query =
         AgentListQuery { filter: expression, sort, selector, q: text, state, group, ..AgentListQuery::default() };
     let fetch = async || {

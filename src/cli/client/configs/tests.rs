@@ -94,6 +94,7 @@ fn configurations_are_listed_with_their_newest_version() {
     let item = ConfigurationSummary {
         comment,
         hash: Some(hash),
+        matches: Vec::new(),
         name,
         newest: version,
         updated_at: Some(created_at),
