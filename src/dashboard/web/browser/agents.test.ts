@@ -5,6 +5,7 @@ import { button, open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode, until } from './node'
+import { defects } from './pages'
 import { Relay } from './relay'
 
 let node: AmporaNode
@@ -43,6 +44,18 @@ it('the agents that match are saved as CSV', async () => {
   await press(page, 'Export CSV')
   const lines = (await readFile(await (await download).path(), 'utf8')).trim().split('\r\n')
   expect(lines.map((line) => line.replace(/,.*,/, ' ')).sort()).toEqual(['Name Label env', 'lab-01 lab', 'lab-02 lab'])
+})
+
+it('j enters the list, and the selected agents get a label', async () => {
+  const page = await openAgents('env=prod')
+  for (const key of ['j', 'x', 'j', 'x']) await page.keyboard.press(key)
+  await press(page, 'Label…')
+  await page.getByLabel('Labels to add').fill('ring=canary')
+  await press(page, 'Add labels')
+  await sees(page, '2 of 2 agents labelled')
+  await node.hasAgents(2, 'ring=canary, name in (web-01, web-02)')
+  await press(page, 'Close')
+  expect(await defects(page)).toEqual([])
 })
 
 it('a version on the overview links to its agents, and a comparison of versions is completed', async () => {

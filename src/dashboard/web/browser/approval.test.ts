@@ -5,7 +5,7 @@ import { button, open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
-import { defects, phoneDefects } from './pages'
+import { defects } from './pages'
 
 const sendingTo = (host: string) => `receivers:
   otlp: {protocols: {grpc: {}}}
@@ -66,11 +66,11 @@ it('a change waits until a second person approves it', async () => {
   await open(jonas, '/')
   await jonas.getByRole('link', { name: 'Change requests 1 open' }).click()
   await sees(jonas, 'We try the new log search.')
-  expect([...(await defects(jonas)), ...(await phoneDefects(jonas))]).toEqual([])
+  expect(await defects(jonas)).toEqual([])
   await jonas.getByRole('link', { name: 'logs.example.net' }).click()
   await jonas.getByRole('row', { name: /added.*logs.example.net/ }).waitFor()
   await jonas.getByLabel('Comment').fill('Security has agreed.')
-  expect([...(await defects(jonas)), ...(await phoneDefects(jonas))]).toEqual([])
+  expect(await defects(jonas)).toEqual([])
   await press(jonas, 'Approve…', /^Approve$/)
   await sees(mara, 'jonas approved this change')
   await mara.getByRole('link', { name: 'Show rollout' }).click()
@@ -83,6 +83,7 @@ it('a planned rollout is rejected with a comment, and then withdrawn', async () 
   await open(mara, '/rollouts/new?group=lab&configuration=edge')
   await request(mara, 'Another host.')
   await open(jonas, mara.url())
+  await sees(jonas, '1, then 0, then 0')
   expect(await button(jonas, 'Reject…').isDisabled()).toBe(true)
   await jonas.getByLabel('Comment').fill('Not this host.')
   await press(jonas, 'Reject…', /^Reject$/)

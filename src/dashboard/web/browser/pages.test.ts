@@ -6,12 +6,11 @@ import { open, press, sees } from './chromium'
 import { newTab, sharedTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
-import { defects, phoneDefects, show, VIEWS } from './pages'
+import { defects, show, VIEWS } from './pages'
 
 let node: AmporaNode
 let tab: Page
 let errors: string[]
-const seenDialogs = new Set<string>()
 beforeAll(async () => {
   node = await AmporaNode.demo()
   tab = await sharedTab(node)
@@ -20,7 +19,7 @@ beforeAll(async () => {
 
 it.each(Object.entries(VIEWS))('%s is accessible, fits, keeps the focus, and is never refused', async (_, view) => {
   await show(tab, node, view)
-  expect([...(await defects(tab)), ...(await phoneDefects(tab, seenDialogs)), ...errors.splice(0)]).toEqual([])
+  expect([...(await defects(tab)), ...errors.splice(0)]).toEqual([])
 })
 
 it('the sign-in form is accessible', async () => {

@@ -36,7 +36,8 @@ export const VIEWS: Record<string, View> = {
     },
     text: 'Restart 8 agents',
   },
-  agent: { path: agent(CRASHING), text: 'memory_limiter' },
+  agent: { path: agent(CRASHING), text: '1 more agent reports the same' },
+  'agent-degraded': { path: agent('region=us-west'), text: 'connection refused' },
   'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs gateway@1 as assigned' },
   'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: 'Applied gateway@1' },
   'agent-logs': { path: agent('role=gateway', '?tab=logs'), text: 'Streaming restarts the collector twice' },
@@ -65,11 +66,16 @@ export const VIEWS: Record<string, View> = {
   rollouts: { path: '/rollouts', text: 'Rolled back' },
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
-  'rollout-failed': { path: rollout('prod-gateways'), text: 'the configuration contains' },
+  'rollout-failed': { path: rollout('prod-gateways'), text: 'must be smaller than' },
   'rollout-data': { path: losingRollout, text: 'Paused by the data gate' },
   'agent-losing': { path: afterLoss(agent('flow=losing')), text: 'after the change to payments@2' },
   flow: { path: afterLoss(() => '/flow'), text: 'between payments and audit.eu.invalid:443' },
-  activity: { path: '/activity', text: 'was quarantined' },
+  activity: { path: '/activity', text: 'gateway@2 was quarantined' },
+  'activity-entry': {
+    path: '/activity?kind=version&text=gateway&from=2026-01-01',
+    act: (page) => page.getByText('saved gateway@2').click(),
+    text: 'limit_mib: 512',
+  },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },
   'role-binding': { path: '/settings', act: clicks('New binding'), text: 'A caller must have them all' },
@@ -81,6 +87,14 @@ export const VIEWS: Record<string, View> = {
       await page.getByRole('combobox', { name: 'Search' }).fill('gateway')
     },
     text: /prod-gateway-.*-\d\d/,
+  },
+  'search-files': {
+    path: '/configurations',
+    act: async (page) => {
+      await page.keyboard.press('Control+k')
+      await page.getByRole('combobox', { name: 'Search' }).fill('traces.example')
+    },
+    text: 'gateway@2 in prod-gateways',
   },
 }
 
@@ -96,20 +110,24 @@ export async function setScheme(page: Page, colorScheme: 'light' | 'dark') {
   await page.locator(`:root[data-mantine-color-scheme=${colorScheme}]`).waitFor({ state: 'attached' })
 }
 
-/** Inspects a page in both colour schemes. */
+/** Inspects a page in both colour schemes, and on a phone. */
 export async function defects(page: Page) {
   await setScheme(page, 'light')
   const light = await inspect(page)
   await setScheme(page, 'dark')
   // Only the colours differ.
-  return [...light, ...(await inspect(page, ['color-contrast', 'link-in-text-block']))]
+  const dark = await inspect(page, ['color-contrast', 'link-in-text-block'])
+  return [...light, ...dark, ...(await phoneDefects(page))]
 }
 
 /** The labels of the buttons that open a dialog. */
-const OPENER = /…$|^New |^Add (agents|a node)$|^Edit$/
+const OPENER = /…$|^New |^Add (agents|a node)$|^Edit$|^Show the (merged )?file$/
 
-/** Shrinks a page to a phone, and opens each dialog that is not in `seen`. Each must fit, and give the focus back. */
-export async function phoneDefects(page: Page, seen = new Set<string>()) {
+/** The dialogs that this test file has opened. */
+const seen = new Set<string>()
+
+/** Shrinks a page to a phone, and opens each dialog that is new. Each must fit, and give the focus back. */
+async function phoneDefects(page: Page) {
   const size = page.viewportSize()!
   const dialog = page.getByRole('dialog')
   await page.setViewportSize({ width: 390, height: 800 })

@@ -123,6 +123,9 @@ it('a secret is created, replaced by a rollout and deleted, and its key is expor
   await until('the dialog to close', async () => !(await page.content()).includes('the second value'))
   expect(await defects(page)).toEqual([])
 
+  await open(page, '/rollouts?group=shop')
+  await sees(page, 'edge@1+signed@1 with a new value of vendor')
+
   await node.call('DELETE', '/groups/shop')
   await open(page, '/secrets')
   await press(page, 'Delete vendor', 'Delete secret')

@@ -4,7 +4,7 @@ import { open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
-import { defects, phoneDefects } from './pages'
+import { defects } from './pages'
 
 const files = [{ body: 'receivers: {otlp: {}}' }]
 
@@ -46,7 +46,7 @@ it('an administrator creates a team with an agent, a group and a token, and dele
   token = await page.getByText(/^amp_/).innerText()
   await press(page, 'Close')
   await page.getByRole('row', { name: 'mara Administrator pay mara' }).waitFor()
-  expect([...(await defects(page)), ...(await phoneDefects(page))]).toEqual([])
+  expect(await defects(page)).toEqual([])
 
   await open(page, `/agents/${await uidOf('till-01')}`)
   await press(page, 'Edit labels')

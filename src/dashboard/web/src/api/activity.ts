@@ -6,6 +6,9 @@ interface ActivityFilter {
   actor?: string
   /** The prefix of actions, such as `group`, `rollout` or `node`. */
   kind?: string
+  text?: string
+  since?: string
+  until?: string
 }
 
 const PAGE = 100

@@ -92,7 +92,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
           />
           <Textarea
             label="Variables"
-            description="One key=value per line. Configurations use them as ${ampora:key}."
+            description="One key=value per line. Configurations use them as ${ampora:key}. Every operator can read them, so store credentials as secrets."
             rows={2}
             resize="vertical"
             value={variables}

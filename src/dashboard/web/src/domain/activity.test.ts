@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Activity } from '~/api/types'
-import { activityView, rowsOf } from './activity'
+import { activityView, rowsOf, stateText, versionsChanged } from './activity'
 
 const entry = (part: Partial<Activity>): Activity => ({
   id: '1',
@@ -21,6 +21,16 @@ describe('an entry of the activity', () => {
     const temporary = entry({ before: {}, after: { temporary_parts: [{}] } })
     expect(activityView(temporary).text).toBe('changed the temporary parts of prod')
     expect(activityView(entry({ before: null, after: runs(2) })).text).toBe('created group prod')
+  })
+
+  it('names the versions whose files can be compared, and leaves hashes out', () => {
+    const change = { from: { name: 'edge', version: 1 }, to: { name: 'edge', version: 2 } }
+    expect(versionsChanged(entry({ before: runs(1), after: runs(2) }))).toMatchObject(change)
+    expect(versionsChanged(entry({ action: 'version.create', target: 'edge@2' }))).toEqual(change)
+    expect(versionsChanged(entry({ before: runs(1), after: runs(1) }))).toBeUndefined()
+    expect(stateText({ a: { hash: 'f', b: [1] }, revision: 7, c: null })).toBe('a.b.0: 1\n')
+    const quarantine = entry({ actor: null, action: 'group.quarantined', before: runs(2) })
+    expect(activityView(quarantine).text).toBe('edge@2 was quarantined in prod')
   })
 
   it('has no actor where the cluster acted', () => {

@@ -1,5 +1,6 @@
 import type { Activity } from '~/api/types'
 import { versionName } from './format'
+import { parseSource } from './parts'
 import type { Tone } from './tones'
 
 interface Assigned {
@@ -19,10 +20,30 @@ interface GroupState {
 }
 
 /** Reads the version of a group from its state in an audit record. */
-const runs = (state: unknown) => {
+function assigned(state: unknown) {
   const assignment = (state as GroupState | null | undefined)?.assignment
   const version = assignment?.next ?? assignment?.settled
-  return version ? versionName({ ...version, name: version.configuration }) : null
+  return version ? { ...version, name: version.configuration } : undefined
+}
+
+const runs = (state: unknown) => versionName(assigned(state))
+
+/** Returns the old and the new version of an entry that saves a version, or that gives a group another one. */
+export function versionsChanged({ action, target, before, after }: Activity) {
+  if (action === 'version.create') {
+    const to = parseSource(target)
+    return to.version > 1 ? { from: { ...to, version: to.version - 1 }, to } : undefined
+  }
+  const [from, to] = [assigned(before), assigned(after)]
+  return from && to && versionName(from) !== versionName(to) ? { from, to } : undefined
+}
+
+/** Formats a state of an audit record as one line for each value. Hashes and revisions tell a reader nothing. */
+export function stateText(state: unknown, path = ''): string {
+  if (state === null || state === undefined) return ''
+  if (typeof state !== 'object') return `${path}: ${state}\n`
+  const fields = Object.entries(state).filter(([name]) => !/^revision$|(^|_)hash$/.test(name))
+  return fields.map(([name, value]) => stateText(value, path ? `${path}.${name}` : name)).join('')
 }
 
 const nameIn = (state: unknown) => (state as { name?: string } | null | undefined)?.name
@@ -67,7 +88,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'secrets_key.rotate': () => 'rotated the secrets key',
   'dispatch.create': ({ after }) => dispatched(after),
   'dispatch.cancel': ({ target }) => `cancelled dispatch ${target}`,
-  'rollout.start': ({ target }) => `started the rollout of ${target}`,
+  'rollout.start': ({ target, after }) => `started the rollout of ${runs(after) ?? 'a version'} to ${target}`,
   'rollout.advance': ({ target }) => `advanced the rollout of ${target}`,
   'rollout.cancel': ({ target }) => `cancelled the rollout of ${target}`,
   'rollout.pause': ({ target }) => `paused the rollout of ${target}`,
@@ -121,8 +142,11 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
 }
 
 /** Events of the fleet, which have no actor. */
-const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> = {
-  'group.quarantined': { text: (target) => `A version was quarantined in ${target}`, tone: 'warn' },
+const EVENTS: Record<string, { text: (target: string, entry: Activity) => string; tone: Tone }> = {
+  'group.quarantined': {
+    text: (target, { before }) => `${runs(before) ?? 'The new version'} was quarantined in ${target}`,
+    tone: 'warn',
+  },
   'rollout.stage_opened': { text: (target) => `A stage of ${target} opened`, tone: 'busy' },
   'rollout.gate_paused': { text: (target) => `A gate paused ${target}`, tone: 'warn' },
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
@@ -149,7 +173,7 @@ const plain = ({ action, target }: Activity) => `${action.replaceAll(/[._]/g, ' 
 /** Describes an entry. `actor` is empty for events of the fleet. */
 export function activityView(entry: Activity): { actor: string; text: string; tone: Tone } {
   const event = EVENTS[entry.action]
-  if (event) return { actor: '', text: event.text(entry.target), tone: event.tone }
+  if (event) return { actor: '', text: event.text(entry.target, entry), tone: event.tone }
   return { actor: entry.actor ?? '', text: (CHANGES[entry.action] ?? plain)(entry), tone: 'off' }
 }
 

@@ -1,14 +1,18 @@
 import { expect, it } from 'vitest'
 import { type HistoryEvent, timeline } from './history'
 
-const status = (status: string) => ({ kind: 'config_status', body: { status, hash: 'edge@3', error: '' } })
+const status = (status: string) => ({
+  kind: 'config_status',
+  body: { status, hash: 'abc', error: '' },
+  version: { name: 'edge', version: 3 },
+})
 const health = (body: object) => ({ kind: 'health', body: { healthy: true, last_error: '', status: '', ...body } })
 const started = health({ startup_ms: 1_200 })
 
 /** Returns the rows for events, both from the oldest to the newest. */
 function rows(...events: object[]) {
   const items = events.map((event, seq) => ({ at: '', node: 1, stream: 's', seq, ...event }) as HistoryEvent)
-  const views = timeline(items.toReversed(), (hash) => hash)
+  const views = timeline(items.toReversed())
   return views.map(({ text }) => text).toReversed()
 }
 
@@ -16,6 +20,10 @@ it('a normal change is one row', () => {
   const effective = { kind: 'effective_config', body: {} }
   expect(rows(status('applying'), effective, started, status('applied'))).toEqual(['Applied edge@3, restarted in 1 s'])
   expect(rows(status('applying'), status('applied'))).toEqual(['Applied edge@3'])
+})
+
+it('a version that is not known any more is named by its hash', () => {
+  expect(rows({ ...status('applied'), version: undefined })).toEqual(['Applied configuration abc'])
 })
 
 it('any other change keeps its rows', () => {

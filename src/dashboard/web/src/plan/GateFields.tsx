@@ -36,7 +36,11 @@ export const GateFields = ({ draft: { gates, requiresData, onGate }, errors, onC
         checked={requiresData}
         onChange={(event) => onChange({ requiresData: event.currentTarget.checked })}
       />
-      <Radio.Group label="At a limit" value={onGate} onChange={(next) => onChange({ onGate: next as typeof onGate })}>
+      <Radio.Group
+        label="If a limit is reached"
+        value={onGate}
+        onChange={(next) => onChange({ onGate: next as typeof onGate })}
+      >
         <div className={classes.choices}>
           <Radio value="rollback" label="Roll back and quarantine" />
           <Radio value="pause" label="Pause" />

@@ -20,10 +20,10 @@ export function Recipients({ request: { groups, state } }: { request: ChangeRequ
   return (
     <Section title="Who gets it" aside="Each group follows its own rollout plan">
       <Table
-        columns={['Group', 'Agents', isOpen && 'Sends now', 'Plan', 'Takes at least']}
+        columns={['Group', 'Agents', isOpen && 'Sends now', 'Agents per stage', 'Takes at least']}
         numbers={['Agents', 'Takes at least']}
       >
-        {groups.map(({ name, agents, plan, stages, soak_seconds }) => (
+        {groups.map(({ name, agents, plan, stages, stage_agents = [], soak_seconds }) => (
           <tr key={name}>
             <td>
               {canOpenGroup(name) ? (
@@ -40,7 +40,11 @@ export function Recipients({ request: { groups, state } }: { request: ChangeRequ
                 <Sent flow={flow?.groups.find((group) => group.name === name)} />
               </td>
             )}
-            <td>{plan === 'staged' ? plural(stages, 'stage') : (PACES[plan]?.label ?? plan)}</td>
+            <td>
+              {plan === 'staged'
+                ? stage_agents.map(count).join(', then ') || plural(stages, 'stage')
+                : (PACES[plan]?.label ?? plan)}
+            </td>
             <td className={table.number}>{soak_seconds ? duration(soak_seconds) : '–'}</td>
           </tr>
         ))}

@@ -7,9 +7,18 @@ import { SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { QuarantineNote } from '~/changes/QuarantineNote'
-import { capitalize, plural, sentence, versionName } from '~/domain/format'
+import { capitalize, plural, sentence } from '~/domain/format'
 import { openQuarantine, runningVersion } from '~/domain/group'
-import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
+import {
+  isOpen,
+  losingOf,
+  progressText,
+  rolloutName,
+  rolloutView,
+  sharesOf,
+  stagePosition,
+  strandedText,
+} from '~/domain/rollout'
 import { RoleButton } from '~/session/RoleButton'
 import { Coded } from '~/ui/Coded'
 import { FleetBar } from '~/ui/FleetBar'
@@ -67,8 +76,8 @@ function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
   const isSoaking = rollout.state === 'soaking'
   const title =
     isSoaking && hasSettled
-      ? `${versionName(rollout.to)} has settled, and the gates still watch it`
-      : `The rollout of ${versionName(rollout.to)} is ${state}`
+      ? `${rolloutName(rollout)} has settled, and the gates still watch it`
+      : `The rollout of ${rolloutName(rollout)} is ${state}`
   return (
     <Note tone={tone} title={title} actions={link}>
       <p>

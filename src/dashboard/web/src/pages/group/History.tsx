@@ -4,7 +4,7 @@ import { emergenciesQuery } from '~/api/activity'
 import { rolloutsQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Activity, Group, Rollout } from '~/api/types'
-import { versionName } from '~/domain/format'
+import { rolloutName } from '~/domain/rollout'
 import events from '~/ui/Events.module.css'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
@@ -29,12 +29,12 @@ function emergencyText({ started_at, started_by }: Rollout, emergencies: Activit
 
 /** Returns the end and the start of a rollout. */
 function eventsOf(rollout: Rollout, emergencies: Activity[] = []) {
-  const { id, to, state, started_at, started_by, ended_at } = rollout
-  const text = `started the rollout of ${versionName(to)}${emergencyText(rollout, emergencies)}`
+  const { id, state, started_at, started_by, ended_at } = rollout
+  const text = `started the rollout of ${rolloutName(rollout)}${emergencyText(rollout, emergencies)}`
   const start = { id, at: started_at, actor: started_by, text }
   if (!ended_at) return [start]
   return [
-    { id, at: ended_at, actor: '', text: `The rollout of ${versionName(to)} ${ENDINGS[state] ?? 'ended'}` },
+    { id, at: ended_at, actor: '', text: `The rollout of ${rolloutName(rollout)} ${ENDINGS[state] ?? 'ended'}` },
     start,
   ]
 }

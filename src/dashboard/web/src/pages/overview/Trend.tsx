@@ -11,7 +11,7 @@ const hour = (at: string) => new Date(at).toLocaleTimeString('en-GB', { hour: '2
 export function Trend({ points }: { points: TrendPoint[] }) {
   const [pointed, setPointed] = useState<number>()
   if (points.length < 2) return null
-  const { worst, most, all, unhealthy } = trendOf(points)
+  const { scale, worst, most, all, unhealthy } = trendOf(points)
   const shown = pointed === undefined ? undefined : points[pointed]
   const follow = ({ clientX, currentTarget }: MouseEvent) => {
     const { left, width } = currentTarget.getBoundingClientRect()
@@ -26,6 +26,10 @@ export function Trend({ points }: { points: TrendPoint[] }) {
       aside={`Last ${duration((Date.parse(points.at(-1)!.at) - Date.parse(points[0]!.at)) / 1_000)}`}
     >
       <figure className={classes.trend}>
+        <p className={classes.scale} aria-hidden>
+          <span>{scale} %</span>
+          <span>0</span>
+        </p>
         <svg
           viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
           preserveAspectRatio="none"
@@ -44,6 +48,10 @@ export function Trend({ points }: { points: TrendPoint[] }) {
             />
           )}
         </svg>
+        <p className={classes.times} aria-hidden>
+          <span>{hour(points[0]!.at)}</span>
+          <span>{hour(points.at(-1)!.at)}</span>
+        </p>
         <figcaption>
           {shown
             ? `${hour(shown.at)}: ${count(shown.unhealthy)} unhealthy, ${count(shown.disconnected)} disconnected`

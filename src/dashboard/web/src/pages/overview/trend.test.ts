@@ -17,3 +17,9 @@ it('draws a single point and a fleet without trouble', () => {
   expect(trendOf([point(0, 0)]).most).toBe(0)
   expect(trendOf([point(0, 0)]).all).not.toContain('NaN')
 })
+
+it('draws one agent in a hundred as a thin band', () => {
+  const { scale, unhealthy } = trendOf([{ ...point(1, 0), healthy: 99 }])
+  expect(scale).toBe(10)
+  expect(unhealthy).toContain(` ${(HEIGHT * 0.9).toFixed(1)}`)
+})

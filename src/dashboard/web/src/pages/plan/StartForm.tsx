@@ -7,6 +7,7 @@ import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { NewRollout, Rollout, RolloutPreview } from '~/api/types'
 import { useSend } from '~/changes/use-send'
 import { agents, plannedTime, plural, versionName } from '~/domain/format'
+import { rolloutName } from '~/domain/rollout'
 import classes from '~/plan/Plan.module.css'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
@@ -60,7 +61,7 @@ export function StartForm({ request, preview, status, open }: Props) {
       {error && <Failure title="Not started" error={error} />}
       {open && (
         <Checkbox
-          label={`End the open rollout of ${versionName(open.to)} that ${open.started_by} started`}
+          label={`End the open rollout of ${rolloutName(open)} that ${open.started_by} started`}
           checked={replaced === open.id}
           onChange={(event) => setReplaced(event.currentTarget.checked ? open.id : undefined)}
         />

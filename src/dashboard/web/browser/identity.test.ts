@@ -1,0 +1,30 @@
+/** The credential of an agent, and the rules that admit agents. */
+import { expect, it } from 'vitest'
+import { open, press, sees } from './chromium'
+import { newTab } from './fixture'
+import { watchErrors } from './inspect'
+import { AmporaNode } from './node'
+import { defects } from './pages'
+
+it('an agent that enrolls with the token of Add agents is revoked and allowed again', async () => {
+  const node = await AmporaNode.serve(['opamp.auth=token'])
+  const page = await newTab(node)
+  const errors = watchErrors(page, node.url)
+  await open(page, '/settings')
+  await press(page, 'Add agents')
+  await page.getByText('Client library').click()
+  await page.getByText('Each host exchanges it').waitFor({ state: 'detached' })
+  await press(page, 'Create enrollment token')
+  await sees(page, 'Shown only once')
+  const token = await page.getByRole('dialog').locator('pre').first().innerText()
+  expect(await defects(page)).toEqual([])
+
+  await node.simulate('web', 1, `--enrollment-token=${token.trim()}`)
+  await open(page, `/agents/${(await node.get('/agents')).items[0].instance_uid}`)
+  expect(await defects(page)).toEqual([])
+  await press(page, 'Revoke…', 'Revoke agent')
+  await node.hasAgents(0, 'state=connected')
+  await press(page, 'Allow again…', 'Allow agent')
+  await sees(page, 'Revoke…')
+  expect(errors).toEqual([])
+})
