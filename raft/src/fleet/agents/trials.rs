@@ -381,6 +381,17 @@ impl Fleet {
             trial.bad_health = timed;
         }
     }
+
+    /// Forgets how often an agent that shuts down without an error has been unhealthy, because each stop and each start
+    /// counts once. The duration of its bad health still counts.
+    pub(in crate::fleet) fn excuse_restart(agent: &mut AgentRecord) {
+        if agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
+            && agent.trial().is_some_and(|trial| trial.failure.is_none() && trial.bad_health.episodes > 0)
+            && let Some(trial) = &mut Arc::make_mut(&mut agent.course).trial
+        {
+            trial.bad_health.episodes = 0;
+        }
+    }
 }
 
 fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy): (bool, bool), is_confirmed: bool) {

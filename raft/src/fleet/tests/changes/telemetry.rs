@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::proposal::StreamLogs;
+use crate::records::ReleaseReason::{Goodbye, Lost};
 use crate::records::TelemetryOffer;
 
 fn switch_on() -> PutGroup {
@@ -81,6 +82,23 @@ fn the_restarts_of_a_log_stream_are_not_bad_health() {
     }
     let trial = log.agent(1).trial().unwrap();
     assert_eq!((trial.bad_health.episodes, trial.bad_health.past_ms, &trial.failure), (0, 0, &None));
+}
+
+#[test]
+fn clean_restarts_are_not_flapping_unless_the_agent_names_an_error() {
+    for (reason, error, fails) in [(Goodbye, "", false), (Goodbye, "exited", true), (Lost, "", true)] {
+        let mut log = Log::switching();
+        for _ in 0..4 {
+            let (status, last_error) = ("StatusStopping".into(), error.into());
+            let health = Health { healthy: false, status, last_error, since: WallTime::ZERO, body: None };
+            log.update(1, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
+            let fence = log.agent(1).session.unwrap().fence;
+            log.apply_batch(vec![SessionOp::Release { uid: uid(1), fence, reason, last_sequence: None }]);
+            log.claim(1);
+            log.report_health(1, true);
+        }
+        assert_eq!(log.agent(1).trial().unwrap().failure.is_some(), fails, "{reason:?} {error}");
+    }
 }
 
 #[test]
