@@ -249,9 +249,10 @@ fn trigger_certificate_alert(prometheus: &Prometheus) {
     assert!(!prometheus.has_fired("AgentCertificatesExpire"));
     wait_for("AgentCertificatesExpire", || {
         let mut curl = Command::new("curl");
-        curl.args(["--noproxy", "*", "--cacert", "ca.pem", "--oauth2-bearer", &secret, "--output", "reply"]);
+        // OpenSSL takes a certificate with the name of its authority, as those of the tests have, for self-signed.
+        curl.args(["--noproxy", "*", "--insecure", "--fail", "--oauth2-bearer", &secret, "--output", "reply"]);
         curl.args(["--header", "content-type: application/x-protobuf", "--data-binary", "@message"]);
-        drop(output(curl.arg(format!("{url}/v1/opamp")).current_dir(files.dir())));
+        output(curl.arg(format!("{url}/v1/opamp")).current_dir(files.dir())).unwrap();
         prometheus.has_fired("AgentCertificatesExpire")
     });
 }
