@@ -97,26 +97,27 @@ impl Registry {
         }
     }
 
-    /// Iterates over the agents whose state satisfies `test`, which is called with the locks of the agent and its shard
-    /// held. No lock is held between items.
-    #[expect(clippy::disallowed_methods, reason = "each shard is sorted")]
+    /// Iterates over the agents of each shard, in no particular order. No lock is held between items.
+    #[expect(clippy::disallowed_methods, reason = "the callers sort")]
+    fn by_shard(&self) -> impl Iterator<Item = Vec<Arc<Agent>>> {
+        self.shards.iter().map(|shard| shard.read().values().cloned().collect())
+    }
+
+    /// Iterates over the agents whose state satisfies `test`. No lock is held between items.
     pub fn select(&self, test: impl Fn(&mut ConnectionState) -> bool) -> impl Iterator<Item = Arc<Agent>> {
-        self.shards.iter().flat_map(move |shard| {
-            let mut agents: Vec<_> = shard.read().values().filter(|agent| agent.with(&test)).cloned().collect();
+        self.by_shard().flat_map(move |mut agents| {
+            agents.retain(|agent| agent.with(&test));
             agents.sort_unstable_by_key(|agent| agent.uid);
             agents
         })
     }
 
     /// Returns all uids, so that those of one connection are neighbors.
-    #[expect(clippy::disallowed_methods, reason = "the result is sorted")]
     pub fn uids_by_connection(&self) -> Vec<InstanceUid> {
-        let mut agents = Vec::new();
-        for shard in &self.shards {
-            agents.extend(shard.read().iter().map(|(uid, agent)| (agent.lock().last_connection, *uid)));
-        }
-        agents.sort_unstable();
-        agents.into_iter().map(|(_, uid)| uid).collect()
+        let agents = self.by_shard().flatten();
+        let mut keys: Vec<_> = agents.map(|agent| (agent.with(|state| state.last_connection), agent.uid)).collect();
+        keys.sort_unstable();
+        keys.into_iter().map(|(_, uid)| uid).collect()
     }
 
     /// Returns the transport over which the agent is connected to this node.
