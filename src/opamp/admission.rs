@@ -9,6 +9,7 @@
 use std::net::IpAddr;
 
 use ampora_base::net::limits::{Consumer, SharedRate};
+use ampora_base::telemetry::names;
 use ampora_time::BootTime;
 
 use super::limits::SHARE_PERCENT;
@@ -83,7 +84,7 @@ impl Admission {
         let has_capacity = self.open_connections < self.connections_max && !self.is_memory_low;
         let take_handshake = |client: IpAddr| self.handshake_rate.take(&Consumer::Network(client.into()), now);
         if has_capacity && handshake_with.is_none_or(take_handshake) {
-            self.open_connections += 1;
+            self.set_open_connections(self.open_connections + 1);
             return Ok(());
         }
         Err(self.refuse(now, random))
@@ -138,7 +139,12 @@ impl Admission {
 
     /// Records that an admitted connection has closed.
     pub(super) fn release(&mut self) {
-        self.open_connections = self.open_connections.saturating_sub(1);
+        self.set_open_connections(self.open_connections.saturating_sub(1));
+    }
+
+    fn set_open_connections(&mut self, count: usize) {
+        self.open_connections = count;
+        metrics::gauge!(names::CONNECTIONS).set(u32::try_from(count).unwrap_or(u32::MAX));
     }
 
     /// Stops admitting connections while memory is low.

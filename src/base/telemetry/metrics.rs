@@ -52,6 +52,7 @@ impl Metrics {
         describe_limits();
         describe_raft();
         describe_tls();
+        describe_identity();
         describe_peers();
         frames::register();
         exports::register();
@@ -65,6 +66,7 @@ impl Metrics {
             names::SLOW_READERS,
             names::BACKUP_FAILURES,
             names::ACCEPT_ERRORS,
+            names::ISSUER_FAILURES,
             names::NOTIFICATIONS_DELIVERED,
             names::NOTIFICATION_FAILURES,
             names::FULL_STATES_ASKED,
@@ -76,6 +78,12 @@ impl Metrics {
         for reason in ["rate", "disk"] {
             metrics::counter!(names::BODIES_DROPPED, "reason" => reason).absolute(0);
         }
+        for kind in ["secret", "certificate"] {
+            for result in ["issued", "refused", "deferred"] {
+                metrics::counter!(names::CREDENTIAL_REQUESTS, "kind" => kind, "result" => result).absolute(0);
+            }
+        }
+        metrics::gauge!(names::CONNECTIONS).set(0.0);
         let process = Collector::default();
         process.describe();
         Ok(Self { handle, process })
@@ -119,6 +127,7 @@ fn describe_limits() {
 
 fn describe_opamp() {
     describe_gauge!(names::ACTIVE_SESSIONS, "Sessions that this node owns, by transport");
+    describe_gauge!(names::CONNECTIONS, "Open agent connections on this node; a gateway has one for all its agents");
     describe_gauge!(names::MAX_SESSIONS, "Maximum number of agent connections on this node");
     describe_counter!(names::FRAMES_RECEIVED, "Messages received from agents, by kind");
     describe_counter!(names::FRAMES_REJECTED, "Messages and connections refused, by reason");
@@ -194,6 +203,12 @@ fn describe_tls() {
     describe_gauge!(names::TLS_EXPIRY, Unit::Seconds, "Unix time at which the certificate in use expires, by listener");
     describe_counter!(names::TLS_RELOADS, "Certificate reloads, by listener and result");
     describe_counter!(names::TLS_HANDSHAKE_FAILURES, "Failed TLS handshakes, by listener");
+}
+
+fn describe_identity() {
+    describe_counter!(names::CREDENTIAL_REQUESTS, "Requests for the credential of an agent, by kind and result");
+    describe_gauge!(names::CERTIFICATES_EXPIRING, "Connected agents whose certificate is overdue for renewal");
+    describe_counter!(names::ISSUER_FAILURES, "Sign-ins and JWTs that failed because their issuer did not answer");
 }
 
 fn describe_peers() {

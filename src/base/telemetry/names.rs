@@ -13,7 +13,9 @@ pub const ACCEPT_ERRORS: &str = "ampora_opamp_accept_errors_total";
 
 /// Gauge, `transport`.
 pub const ACTIVE_SESSIONS: &str = "ampora_opamp_active_sessions";
-/// Gauge.
+/// Gauge: the open connections that count toward [`MAX_SESSIONS`]. A gateway has one for all its agents.
+pub const CONNECTIONS: &str = "ampora_opamp_connections";
+/// Gauge: `opamp.max_connections`.
 pub const MAX_SESSIONS: &str = "ampora_opamp_max_sessions";
 /// Counter, `kind`.
 pub const FRAMES_RECEIVED: &str = "ampora_opamp_frames_received_total";
@@ -122,6 +124,8 @@ pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
 pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";
 /// Counter, `reason` (`token`, `role`, `host`, `attempts`, `overload`): requests that the admin listener refused.
 pub const ADMIN_REFUSED: &str = "ampora_admin_refused_total";
+/// Counter: sign-ins and JWTs that the admin listener could not check, because their issuer did not answer.
+pub const ISSUER_FAILURES: &str = "ampora_issuer_failures_total";
 /// Counter, `reason`: refused peer connections and messages.
 pub const PEER_REFUSED: &str = "ampora_peer_refused_total";
 /// Gauge.

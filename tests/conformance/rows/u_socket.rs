@@ -99,6 +99,9 @@ fn c_271_refused_before_the_upgrade() {
     for agent in &mut connected {
         assert_eq!(agent.send_heartbeat().error_response, None, "connected agents stay connected");
     }
+    crate::deadline::until("only admitted connections are counted", || {
+        server.metric("ampora_opamp_connections") == 2.0
+    });
     drop(connected);
     crate::deadline::until("a connection slot is free", || Ws::try_open(server.opamp_addr, Server::PATH, &[]).is_ok());
 }

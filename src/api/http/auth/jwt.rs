@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use ampora_base::telemetry::log_limiter::LogLimiter;
+use ampora_base::telemetry::names;
 use ampora_oidc::{Claims, Issuers, Jwt, Moment, OidcError, Refusal};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Person, PersonName, RoleBinding};
@@ -102,6 +103,7 @@ pub(crate) async fn ask_issuer<T>(
         Some(Ok(value)) => Ok(Ok(value)),
         Some(Err(OidcError::Refused(refusal))) => Ok(Err(refusal)),
         Some(Err(OidcError::Unavailable(reason))) => {
+            metrics::counter!(names::ISSUER_FAILURES).increment(1);
             log_refusal(api, client, &reason);
             let detail = "the issuer does not answer as it should; the node's log states the reason. API tokens \
                           work without it";
