@@ -75,6 +75,10 @@ impl Command for DecideRequest {
         };
         let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
         copy.audit_request(&mut copy_cx, action, &request, comment);
+        let (by, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(comment));
+        let decision = Decision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
+        // People hear of the approval before they hear of the rollouts that it starts.
+        copy.announce_decision(&mut copy_cx, &request, &decision);
         let started = change.map(|change| copy.make_requested_change(&mut copy_cx, &request, change));
         let rollouts = match started.transpose() {
             Ok(rollouts) => rollouts.unwrap_or_default(),
@@ -84,8 +88,7 @@ impl Command for DecideRequest {
             }
         };
         (*fleet, *cx) = (copy, copy_cx);
-        let (by, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(comment));
-        fleet.close(cx, &request, Decision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts });
+        fleet.close(cx, &request, Decision { rollouts, ..decision });
         fleet.close_lapsed_requests(cx);
         Ok(answer.ending())
     }

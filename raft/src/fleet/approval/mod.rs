@@ -157,10 +157,12 @@ impl Fleet {
     fn lapse(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, ending: Ending, reason: &str) {
         let reason = if ending == Ending::Outdated { reason } else { "" };
         let comment = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
-        self.close(cx, request, Decision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() });
+        let decision = Decision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() };
+        self.announce_decision(cx, request, &decision);
+        self.close(cx, request, decision);
     }
 
-    fn close(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: Decision) {
+    fn announce_decision(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: &Decision) {
         let kind = match decision.ending {
             Ending::Applied => NoticeKind::RequestApplied,
             Ending::Rejected => NoticeKind::RequestRejected,
@@ -169,6 +171,9 @@ impl Fleet {
             Ending::Expired => NoticeKind::RequestExpired,
         };
         self.announce_request(cx, kind, request, decision.by.as_ref(), &decision.comment);
+    }
+
+    fn close(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: Decision) {
         let closed = ChangeRequest { change: None, decision: Some(decision), ..request.clone() };
         self.change_requests.put(cx, request.id, closed);
     }

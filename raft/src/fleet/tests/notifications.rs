@@ -36,13 +36,13 @@ impl Log {
         log
     }
 
-    fn subscribe(&mut self, name: &str, kinds: &str, group: Option<&str>) {
+    pub(super) fn subscribe(&mut self, name: &str, kinds: &str, group: Option<&str>) {
         let replaces = self.fleet.notification(name).map(|stored| stored.revision);
         let put = PutNotification { name: name.into(), replaces, settings: settings(kinds, group) };
         self.outcome(put.into()).check().unwrap();
     }
 
-    fn backlog(&self, name: &str) -> Vec<&'static str> {
+    pub(super) fn backlog(&self, name: &str) -> Vec<&'static str> {
         self.fleet.backlog(self.fleet.notification(name).unwrap()).map(|notice| notice.kind.as_str()).collect()
     }
 

@@ -64,6 +64,15 @@ fn a_request_takes_effect_once_and_not_by_its_author() {
 }
 
 #[test]
+fn an_approval_is_announced_before_its_rollout() {
+    let mut log = Log::settled().protecting(Approval::Always);
+    let id = log.request(Edit::PutGroup(start(2, None))).unwrap();
+    log.subscribe("chat", "change_request.applied,rollout.started", None);
+    assert_eq!(log.approve(id, "jonas"), Ok(Ending::Applied));
+    assert_eq!(log.backlog("chat"), ["change_request.applied", "rollout.started"]);
+}
+
+#[test]
 fn another_cluster_can_neither_pass_nor_request_nor_declare_an_emergency() {
     let mut log = scheduled_by_us().protecting(Approval::Always);
     let replaces = vec![log.newest().id];
