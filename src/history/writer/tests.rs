@@ -199,8 +199,8 @@ fn a_long_trim_pauses_before_the_queue_overflows() {
     let (mut writer, _flush_watch) = HistoryWriter::new(queue.clone(), sink.clone(), Arc::new(SystemClock));
     writer.trim();
     assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX);
-    for number in 1..=10_000 {
-        queue.push(pending(number));
+    while !queue.is_behind() {
+        queue.push(pending(1));
     }
     writer.trim();
     assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX + TRIM_STEPS_WHEN_BUSY);
