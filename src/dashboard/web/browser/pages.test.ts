@@ -1,5 +1,5 @@
 /** `ampora demo`, and every page in both colour schemes and on a phone. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
 import { open, press, sees } from './chromium'
@@ -17,9 +17,19 @@ beforeAll(async () => {
   errors = watchErrors(tab, node.url)
 })
 
+const inspected: string[] = []
+
 it.each(Object.entries(VIEWS))('%s is accessible, fits, keeps the focus, and is never refused', async (_, view) => {
   await show(tab, node, view)
+  inspected.push(new URL(tab.url()).pathname)
   expect([...(await defects(tab)), ...errors.splice(0)]).toEqual([])
+})
+
+it('every route has a view', () => {
+  const routes = readFileSync('src/router.tsx', 'utf8').match(/(?<=path: ').+(?=')/g) ?? []
+  const hasView = (route: string) => inspected.some((path) => RegExp(`^${route.replace(/\$\w+/, '[^/]+')}$`).test(path))
+  // The demo has no change request, so approval.test.ts inspects that page.
+  expect(routes.filter((route) => !hasView(route))).toEqual(['/change-requests/$id'])
 })
 
 it('the sign-in form is accessible', async () => {

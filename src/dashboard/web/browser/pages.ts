@@ -44,6 +44,7 @@ export const VIEWS: Record<string, View> = {
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'Lower the memory limit' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
+  'configuration-missing': { path: `/configurations/${UNKNOWN_UID}`, text: 'Configuration not found' },
   'configuration-users': { path: '/configurations/long-retry?tab=users', text: 'All members' },
   editor: {
     path: '/configurations/gateway/edit',
@@ -76,6 +77,7 @@ export const VIEWS: Record<string, View> = {
     act: (page) => page.getByText('saved gateway@2').click(),
     text: 'limit_mib: 512',
   },
+  missing: { path: '/nowhere', text: 'Page not found' },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },
   'role-binding': { path: '/settings', act: clicks('New binding'), text: 'A caller must have them all' },
@@ -121,7 +123,7 @@ export async function defects(page: Page) {
 }
 
 /** The labels of the buttons that open a dialog. */
-const OPENER = /…$|^New |^Add (agents|a node)$|^Edit$|^Show the (merged )?file$/
+const OPENER = /…$|^New |^Add (agents|a node)$|^Edit\b|^Show the (merged )?file$/
 
 /** The dialogs that this test file has opened. */
 const seen = new Set<string>()
@@ -134,7 +136,8 @@ async function phoneDefects(page: Page) {
   // Charts follow the window in a later frame.
   await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))))
   const found = await overflows(page)
-  const openers = page.locator('main button:not([aria-disabled=true])', { hasText: OPENER })
+  const enabled = page.locator('main button:not([aria-disabled=true])')
+  const openers = enabled.filter({ hasText: OPENER }).or(enabled.and(page.getByLabel(OPENER)))
   for (const opener of (await dialog.count()) ? [] : await openers.elementHandles()) {
     const name = `${new URL(page.url()).pathname.split('/')[1]}: ${(await opener.getAttribute('aria-label')) ?? (await opener.textContent())}`
     if (seen.has(name) || !(await opener.isVisible())) continue

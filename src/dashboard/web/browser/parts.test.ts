@@ -110,12 +110,15 @@ it('a secret is created, replaced by a rollout and deleted, and its key is expor
   await save('signed', exporter('headers: {x-vendor: "${ampora:secret.vendor}"}'))
   await open(page, `${await group('shop', 'signed')}?tab=configuration`)
   await sees(page, 'It runs edge@1+signed@1 as assigned')
+  // The second stage waits, so the rollout stays open.
+  await node.call('PUT', '/groups/shop', { plan: { stages: [{ percent: 50, advance: 'manual' }, { percent: 100 }] } })
   await open(page, '/secrets')
   expect(await button(page, 'Delete vendor').getAttribute('aria-disabled')).toBe('true')
   await press(page, 'Change vendor')
   await page.getByLabel('New value').fill('the second value')
   await page.getByLabel('Revoke the old values').check()
   await sees(page, '2 agents get another configuration')
+  await sees(page, 'edge@1+signed@1 with a new value of vendor is rolled out to shop')
   await sees(page, /^opamp.auth is open.* the secret vendor/)
   expect(await defects(page)).toEqual([])
   await press(page, 'Save and roll out')
@@ -123,6 +126,9 @@ it('a secret is created, replaced by a rollout and deleted, and its key is expor
   await until('the dialog to close', async () => !(await page.content()).includes('the second value'))
   expect(await defects(page)).toEqual([])
 
+  await page.getByRole('link', { name: 'Rollout to shop' }).click()
+  await page.getByRole('heading', { name: 'edge@1+signed@1 with a new value of vendor to shop' }).waitFor()
+  await sees(page, 'Agents get a new value of vendor')
   await open(page, '/rollouts?group=shop')
   await sees(page, 'edge@1+signed@1 with a new value of vendor')
 

@@ -2,8 +2,8 @@
 import { expect, it } from 'vitest'
 import { button, open, press, sees, settle } from './chromium'
 import { newTab } from './fixture'
-import { inspect } from './inspect'
 import { AmporaNode, until } from './node'
+import { defects } from './pages'
 
 it('shows all clusters, steers a rollout in another one, and names one that is away', async () => {
   const [eu, us] = await Promise.all([AmporaNode.serve(), AmporaNode.serve()])
@@ -23,7 +23,7 @@ it('shows all clusters, steers a rollout in another one, and names one that is a
   await page.getByRole('row', { name: /paris-01.*eu-1/ }).waitFor()
   await page.getByRole('row', { name: /austin-01.*us-1/ }).waitFor()
   await settle(page)
-  expect(await inspect(page)).toEqual([])
+  expect(await defects(page)).toEqual([])
 
   await page.getByRole('link', { name: 'Rollouts' }).click()
   await page.getByRole('link', { name: 'us-1.edge@1 to prod' }).click()

@@ -1,6 +1,7 @@
 /** The effect of a change in words. */
 import type { Effect } from '~/api/types'
-import { agents, count, listed, plannedTime, plural, sentence, versionName } from './format'
+import { agents, count, listed, plannedTime, plural, sentence } from './format'
+import { rolloutName } from './rollout'
 import type { Tone } from './tones'
 
 export interface EffectLine {
@@ -68,10 +69,10 @@ const rolloutLines = ({ starts, ends }: Effect): EffectLine[] => [
   ...ends.map(({ rollout, group, started_by, state }) =>
     line('warn', `Rollout ${rollout} in ${group}, which ${started_by} started, ${ENDS[state] ?? 'ends'}.`),
   ),
-  ...starts.map(({ group, to, plan, plan_of, starts_at }) => {
+  ...starts.map(({ group, plan, plan_of, starts_at, ...release }) => {
     const how = plan_of ? `by the plan of rollout ${plan_of}, from its first stage` : (PLANS[plan] ?? plan)
     const when = starts_at ? `, starting ${plannedTime(starts_at)}` : ''
-    return line('next', `${versionName(to)} is rolled out to ${group} ${how}${when}.`)
+    return line('next', `${rolloutName(release)} is rolled out to ${group} ${how}${when}.`)
   }),
 ]
 

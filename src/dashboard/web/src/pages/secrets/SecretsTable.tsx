@@ -1,4 +1,8 @@
-import type { Secret } from '~/api/types'
+import { useInfiniteQuery } from '@tanstack/react-query'
+import { Link } from '@tanstack/react-router'
+import { rolloutsQuery } from '~/api/rollouts'
+import type { Rollout, Secret } from '~/api/types'
+import { progressText, rolloutView } from '~/domain/rollout'
 import { UsedBy } from '~/fleet/UsedBy'
 import { RoleButton } from '~/session/RoleButton'
 import { useShowsTeams } from '~/session/team'
@@ -16,6 +20,7 @@ interface Props {
 
 export function SecretsTable({ secrets, ...actions }: Props) {
   const showsTeams = useShowsTeams(secrets)
+  const open = useInfiniteQuery(rolloutsQuery({ state: 'open' })).data ?? []
   return (
     <Table
       columns={['Name', showsTeams && 'Team', 'Version', 'Hosts', 'Used by', 'Changed']}
@@ -23,16 +28,27 @@ export function SecretsTable({ secrets, ...actions }: Props) {
       hasActions
     >
       {secrets.map((secret) => (
-        <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} {...actions} />
+        <Row key={`${secret.team} ${secret.name}`} secret={secret} showsTeam={showsTeams} open={open} {...actions} />
       ))}
     </Table>
   )
 }
 
-function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & { secret: Secret; showsTeam: boolean }) {
+interface RowProps extends Omit<Props, 'secrets'> {
+  secret: Secret
+  showsTeam: boolean
+  /** All open rollouts. */
+  open: Rollout[]
+}
+
+function Row({ secret, showsTeam, open, onEdit, onDelete }: RowProps) {
   const { name, version, hosts, lost, used_by, changed_at, changed_by } = secret
   // A group that is rolling out the current value still has an earlier one.
   const users = used_by.map(({ group, versions }) => ({ group, version: versions[0] ?? version }))
+  // The secrets of two teams can have the same name.
+  const rollouts = open.filter(
+    ({ group, renewed_secrets }) => renewed_secrets?.includes(name) && users.some((user) => user.group === group),
+  )
   return (
     <tr>
       <td>
@@ -48,6 +64,14 @@ function Row({ secret, showsTeam, onEdit, onDelete }: Omit<Props, 'secrets'> & {
       <td>{hosts.length ? <code>{hosts.join(', ')}</code> : <span className="quiet">Any host</span>}</td>
       <td>
         <UsedBy users={users} newest={version} />
+        {rollouts.map((rollout) => (
+          <p key={rollout.id} className="quiet">
+            <Link className="link" to="/rollouts/$id" params={{ id: rollout.id }}>
+              Rollout to {rollout.group}
+            </Link>
+            : {rolloutView(rollout).label.toLowerCase()}, {progressText(rollout.counts)}
+          </p>
+        ))}
       </td>
       <td className="quiet">
         <Time at={changed_at} /> by {changed_by}
