@@ -1,7 +1,7 @@
 //! The agents on the old release, which show whether a loss is the new release's fault.
 
 use super::{
-    evidence::{Evidence, is_steady},
+    evidence::{Evidence, Past, is_steady},
     finding::Case,
 };
 use crate::{
@@ -37,6 +37,21 @@ impl<'a> Control<'a> {
         (shares.len() > 1).then(|| shares[(shares.len() - 1) / 2])
     }
 
+    /// Returns a past for canaries that have lost theirs with their owner. A component is steady in it if it is, or
+    /// may turn out to be, on nine of ten agents.
+    pub(super) fn usual_past(self) -> Option<Past> {
+        let processes = || self.reporting().map(|agent| &agent.process);
+        let mut past = Past::of(processes().max_by_key(|process| process.components.len())?);
+        for component in &mut past.components {
+            let steady = processes().filter(|process| {
+                let same = process.find(component.kind, component.signal, &component.id);
+                same.is_some_and(|same| is_steady(same, process.seen) || (process.intervals() < 2 && same.passed > 0))
+            });
+            component.steady = steady.count() * 10 >= processes().count() * 9;
+        }
+        Some(past)
+    }
+
     /// Returns whether half of the agents that reported before the offer have missed an export recently.
     pub(super) fn stopped_reporting(self) -> bool {
         let reported = || self.0.iter().filter(|agent| agent.past.is_some());
@@ -61,7 +76,8 @@ impl<'a> Control<'a> {
         for evidence in self.reporting() {
             let process = &evidence.process;
             let intervals = process.intervals();
-            let case = Case { evidence, signal, intervals, usual_share: None, kept: 1.0, touched: false };
+            let case =
+                Case { evidence, signal, intervals, usual_share: None, usual_past: None, kept: 1.0, touched: false };
             let suffers = case.suffers();
             active += usize::from(suffers || (0..intervals).any(|interval| case.had_traffic(interval)));
             suffering += usize::from(suffers);

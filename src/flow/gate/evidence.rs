@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::judgment::per_minute;
 use crate::{
     loss::{Cause, Loss, SUFFERING_PERCENT},
-    process::{Component, Process},
+    process::{Component, INTERVALS, Process},
     report::Window,
     sample::Kind,
     signal::{Counts, PerSignal, Signal},
@@ -100,6 +100,8 @@ pub(crate) struct Past {
     pub(super) suffered: PerSignal<bool>,
     /// The items per minute at the end.
     pub(super) per_minute: PerSignal<Counts>,
+    /// Whether the owner saw too few intervals to tell steady traffic from a burst.
+    pub(super) is_brief: bool,
 }
 
 /// A receiver or an exporter in the past.
@@ -130,7 +132,7 @@ impl Past {
             (0..process.intervals()).any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
         });
         let per_minute = Window::current(process).map(per_minute).unwrap_or_default();
-        Self { components: components.collect(), suffered, per_minute }
+        Self { components: components.collect(), suffered, per_minute, is_brief: process.intervals() < INTERVALS }
     }
 
     pub(super) fn of_kind(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &PastComponent> {

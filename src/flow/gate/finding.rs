@@ -41,6 +41,8 @@ pub(super) struct Case<'a> {
     pub(super) intervals: usize,
     /// The share of [`Past::share`] among the agents on the old release, for an agent without a past.
     pub(super) usual_share: Option<f64>,
+    /// The past of the agents on the old release, if the owners know the past of no canary well.
+    pub(super) usual_past: Option<&'a Past>,
     /// The share of items that the change is declared to keep.
     pub(super) kept: f64,
     /// Whether the change touches the signal's receivers or pipelines.
@@ -188,7 +190,8 @@ impl Case<'_> {
 
     /// Finds a receiver that had steady traffic and has had none since the restart.
     fn silence(&self) -> Option<Loss> {
-        let past = self.past().filter(|_| self.touched && self.evidence.restarted)?;
+        let usual_past = self.usual_past.filter(|_| self.past().is_none_or(|past| past.was_active(self.signal)));
+        let past = usual_past.or(self.past()).filter(|_| self.touched && self.evidence.restarted)?;
         let before = || past.of_kind(Kind::Receiver, self.signal);
         let receiving = || self.process().of(Kind::Receiver, self.signal).filter(|now| now.passed + now.dropped > 0);
         if receiving().any(|now| before().all(|earlier| earlier.id != now.id)) {

@@ -54,7 +54,10 @@ pub struct Change {
 pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let control = Control(old);
     let usual_shares = PerSignal::from_fn(|signal| control.usual_share(signal));
-    let votes: Vec<Vote> = new.iter().map(|canary| Vote::of(canary, change, &usual_shares)).collect();
+    let is_past_lost = new.iter().all(|canary| canary.evidence.past.as_ref().is_none_or(|past| past.is_brief));
+    let usual_past = if is_past_lost { control.usual_past() } else { None };
+    let votes: Vec<Vote> =
+        new.iter().map(|canary| Vote::of(canary, change, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };
     let ruling = if change.telemetry_off {
         Ruling::plain(Verdict::NoTelemetry, "The change switches telemetry off, so its data cannot be judged.".into())
@@ -88,14 +91,14 @@ enum Vote {
 }
 
 impl Vote {
-    fn of(canary: &Canary, change: &Change, usual_shares: &PerSignal<Option<f64>>) -> Self {
+    fn of(canary: &Canary, change: &Change, usual_shares: &PerSignal<Option<f64>>, usual_past: Option<&Past>) -> Self {
         let Canary { evidence, confirmed_ms_ago } = canary;
         let intervals = canary.intervals();
         if intervals > 0 && evidence.is_fresh() {
             return Self::Judged(Box::new(PerSignal::from_fn(|signal| {
                 let kept = f64::from(100u8.saturating_sub(change.expected_drop[signal])) / 100.0;
                 let (usual_share, touched) = (usual_shares[signal], change.touches[signal]);
-                Case { evidence, signal, intervals, usual_share, kept, touched }.finding()
+                Case { evidence, signal, intervals, usual_share, usual_past, kept, touched }.finding()
             })));
         }
         let is_overdue =

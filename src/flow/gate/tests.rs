@@ -159,6 +159,19 @@ fn a_killed_node_does_not_let_a_fault_pass() {
 }
 
 #[test]
+fn the_old_version_stands_in_for_a_past_that_was_lost_with_the_owner_of_all_canaries() {
+    for killed in [OFFER - 60, OFFER + 30, OFFER + 100, OFFER + 150] {
+        for (name, seed) in ["moved", "removed"].into_iter().flat_map(|name| (0..5).map(move |seed| (name, seed))) {
+            let (_, judgment) = Rollout { canaries: 1, node_killed: Some(killed), ..fault(name) }.decision(seed);
+            let is_stopped = [Verdict::Losing, Verdict::Suspect].contains(&judgment.verdict);
+            assert!(is_stopped && !judgment.may_roll_back, "{name} at {killed}: {judgment:?}");
+        }
+    }
+    let (traffic, node_killed) = (Traffic::Until(OFFER), Some(OFFER + 30));
+    assert_eq!(outcome(&Rollout { canaries: 1, traffic, node_killed, ..fault("moved") }).0, Verdict::TooLittleTraffic);
+}
+
+#[test]
 fn the_exports_of_the_old_version_say_nothing_about_the_new_one() {
     let mut track = Track::new(second(0));
     let mut judge = |at, now| {
