@@ -1,7 +1,7 @@
 # `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them.
 # See docs/internals/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble soak hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
@@ -13,7 +13,7 @@ FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. Other tests keep a core busy.
-INTEROP := interop:: --test-threads 6
+INTEROP := interop:: --test-threads 6 --skip ::soak::
 # System tests that `nightly` runs and `test` leaves out.
 # docs/internals/testing.md lists the bugs that only these tests catch.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
@@ -134,7 +134,8 @@ NIGHTLY_MODEL_CASES ?= 5000
 NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
 	tests/interop/build.sh collector-common
-	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
+		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(NPM) run nightly
 	cargo test --workspace --locked --lib -- gate::study::nightly::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
@@ -167,6 +168,15 @@ TROUBLE_AGENTS ?= 10000
 trouble: tests/kit/postgres/install.sh
 	tests/kit/postgres/install.sh
 	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::outages:: -- --test-threads 1
+
+# Runs three nodes with real and simulated supervisors, while versions change and nodes are killed. Prints a table.
+# AMPORA_BUILD names a server that is already built.
+SOAK_MINUTES ?= 60
+SOAK_AGENTS ?= 5000
+soak: setup-test
+	$(if $(AMPORA_BUILD),,cargo build --locked --release)
+	AMPORA_BUILD=$(or $(AMPORA_BUILD),$(TARGET)/release/ampora) SOAK_MINUTES=$(SOAK_MINUTES) SOAK_AGENTS=$(SOAK_AGENTS) \
+		cargo test --workspace --locked --test system -- ::soak:: --nocapture
 
 # Compares the instruction count of the hot path with the stored baseline.
 hotpath:

@@ -23,5 +23,7 @@ use std::sync::LazyLock;
 
 use ampora_test_kit::Program;
 
-/// The program under test.
-static AMPORA: LazyLock<Program> = LazyLock::new(|| Program::new(env!("CARGO_BIN_EXE_ampora")));
+/// The program under test: the file in `AMPORA_BUILD`, or else the one that Cargo has built with the tests.
+static AMPORA: LazyLock<Program> = LazyLock::new(|| {
+    Program::new(std::env::var_os("AMPORA_BUILD").unwrap_or_else(|| env!("CARGO_BIN_EXE_ampora").into()))
+});

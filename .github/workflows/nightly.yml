@@ -20,6 +20,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The upgrade test builds the commit of the last release.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
       - uses: mamba-org/setup-micromamba@v2
         with:

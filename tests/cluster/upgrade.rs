@@ -1,6 +1,7 @@
 //! Upgrades three nodes one by one, from the build in `AMPORA_OLD_BUILD` to this one.
 //!
-//! Without the variable, this build plays both parts, which checks the procedure but not the compatibility.
+//! `make nightly` sets the variable to the last release in `.ci/releases`. If it is empty, this build plays both parts,
+//! which checks the procedure but not the compatibility.
 
 mod nightly {
     use ampora_test_kit::{Agent, Program};
@@ -9,7 +10,8 @@ mod nightly {
 
     #[test]
     fn a_rolling_upgrade_keeps_changes_and_agents() {
-        let old = std::env::var_os("AMPORA_OLD_BUILD").map_or_else(|| AMPORA.clone(), Program::new);
+        let old = std::env::var_os("AMPORA_OLD_BUILD").filter(|path| !path.is_empty());
+        let old = old.map_or_else(|| AMPORA.clone(), Program::new);
         let mut cluster = old.cluster_of_three(&[]);
         let mut agent = Agent::connected("edge", cluster[1].opamp_addr);
         // Node 3 is also downgraded once, which must be possible until the upgrade is finalized.

@@ -10,6 +10,6 @@ mod past;
 mod queries;
 mod restarts;
 mod restored;
-mod setup;
+pub(crate) mod setup;
 mod tables;
 mod wire;

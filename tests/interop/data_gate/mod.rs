@@ -3,4 +3,5 @@
 mod nightly;
 mod reporting;
 mod site;
+mod soak;
 mod traffic;
