@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# build.sh BINARY DIRECTORY: packs a binary of this checkout as a .deb and a tar.gz, with an SBOM and checksums.
-# The same inputs give the same bytes. DEB_REVISION and DEB_MAINTAINER set those fields of the package.
+# build.sh BINARY DIRECTORY: packs a binary of this checkout as two .debs and a tar.gz, with an SBOM and checksums.
+# The same inputs give the same bytes. DEB_REVISION and DEB_MAINTAINER set those fields of the packages.
 set -euo pipefail
 umask 022
 [ $# = 2 ] || { echo "usage: $0 BINARY DIRECTORY" >&2 && exit 2; }
@@ -14,7 +14,6 @@ name="ampora-$version-linux-$(uname -m)"
 # In Debian's version ordering, a tilde sorts a pre-release before its release.
 deb_version="${version/-/\~}-${DEB_REVISION:-1}"
 architecture="$(dpkg --print-architecture)"
-deb="ampora_${deb_version}_$architecture.deb"
 SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}"
 export SOURCE_DATE_EPOCH
 work="$(mktemp -d)"
@@ -45,35 +44,57 @@ archive() {
 		gzip -n >"$out/$name.tar.gz"
 }
 
+# package NAME DEPENDENCIES: packs the tree of a package. Standard input is its description.
 package() {
-	local tree="$work/debian/ampora" libraries
-	prefix "$tree/usr"
-	put "$tree/usr/lib/systemd/system/ampora.service" <deploy/systemd/ampora.service
-	put "$tree/etc/ampora/ampora.yaml" <"$here/ampora.yaml"
-	install -D -t "$tree/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
-	echo /etc/ampora/ampora.yaml >"$tree/DEBIAN/conffiles"
-	(cd "$tree" && find usr -type f | LC_ALL=C sort | xargs md5sum >DEBIAN/md5sums)
-	touch "$work/debian/control"
-	libraries="$(cd "$work" && dpkg-shlibdeps -O "$tree/usr/bin/ampora")"
+	local tree="$work/debian/$1" description
+	description="$(cat)"
+	(cd "$tree" && find usr -type f | LC_ALL=C sort | xargs md5sum | put DEBIAN/md5sums)
 	cat >"$tree/DEBIAN/control" <<-END
-		Package: ampora
+		Package: $1
 		Version: $deb_version
 		Architecture: $architecture
 		Maintainer: ${DEB_MAINTAINER:-Ampora developers <ampora@example.invalid>}
 		Installed-Size: $(du -sk --apparent-size "$tree" | cut -f 1)
-		Depends: ${libraries#*=}, ca-certificates, passwd, procps
+		Depends: $2
 		Section: admin
 		Priority: optional
-		Description: control plane for fleets of telemetry agents
+		Description: $description
+	END
+	dpkg-deb --root-owner-group --build "$tree" "$out/${1}_${deb_version}_$architecture.deb" >/dev/null
+}
+
+program_package() {
+	local tree="$work/debian/ampora" libraries
+	prefix "$tree/usr"
+	touch "$work/debian/control"
+	libraries="$(cd "$work" && dpkg-shlibdeps -O "$tree/usr/bin/ampora")"
+	package ampora "${libraries#*=}, ca-certificates" <<-END
+		control plane for fleets of telemetry agents (program)
 		 Ampora shows what OpenTelemetry Collectors and other OpAMP agents run, rolls
 		 configurations out to groups, and takes a version back when it fails.
+		 .
+		 This package is for operators and for hosts that enroll. It starts no service.
 	END
-	dpkg-deb --root-owner-group --build "$tree" "$out/$deb" >/dev/null
+}
+
+# The exact dependency makes every upgrade of the program restart the service.
+server_package() {
+	local tree="$work/debian/ampora-server"
+	put "$tree/usr/lib/systemd/system/ampora.service" <deploy/systemd/ampora.service
+	put "$tree/usr/share/doc/ampora-server/copyright" <LICENSE
+	put "$tree/etc/ampora/ampora.yaml" <"$here/ampora.yaml"
+	install -D -t "$tree/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
+	echo /etc/ampora/ampora.yaml >"$tree/DEBIAN/conffiles"
+	package ampora-server "ampora (= $deb_version), passwd, procps" <<-END
+		control plane for fleets of telemetry agents (service)
+		 This package runs a node of Ampora as a systemd service.
+	END
 }
 
 node "$here/sbom.mjs" "$version" >"$out/$name.cdx.json"
 node "$here/licenses.mjs" "$out/$name.cdx.json" >"$work/licenses"
 archive
-package
+program_package
+server_package
 cd "$out"
-sha256sum "$deb" "$name.tar.gz" "$name.cdx.json" | tee SHA256SUMS
+sha256sum ampora{,-server}_"${deb_version}_$architecture.deb" "$name.tar.gz" "$name.cdx.json" | tee SHA256SUMS

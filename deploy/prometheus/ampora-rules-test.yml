@@ -33,8 +33,11 @@ tests:
     input_series:
       - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '0x40'}
       - {series: 'ampora_raft_leader{job="ampora",instance="b"}', values: '0x40'}
-      - {series: 'ampora_opamp_active_sessions{job="ampora",instance="a",transport="websocket"}', values: '90x40'}
-      - {series: 'ampora_opamp_active_sessions{job="ampora",instance="a",transport="http"}', values: '5x40'}
+      - {series: 'ampora_opamp_connections{job="ampora",instance="a"}', values: '95x40'}
+      # The agents of this node are behind two gateways.
+      - {series: 'ampora_opamp_active_sessions{job="ampora",instance="b",transport="websocket"}', values: '500x40'}
+      - {series: 'ampora_opamp_connections{job="ampora",instance="b"}', values: '2x40'}
+      - {series: 'ampora_opamp_max_sessions{job="ampora",instance="b"}', values: '100x40'}
       - {series: 'ampora_opamp_max_sessions{job="ampora",instance="a"}', values: '100x40'}
       - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="a"}', values: '2x40'}
       - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="b"}', values: '2x40'}
@@ -51,7 +54,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: ampora, severity: warning, instance: a}
             exp_annotations:
-              summary: a is close to its session limit.
+              summary: a is close to its connection limit.
               action: raise opamp.max_connections, or add a node
       - eval_time: 35m
         alertname: AmporaConfigNotApplied
@@ -412,3 +415,18 @@ tests:
             exp_annotations:
               summary: The cluster has no leader. Agents stay connected; changes are refused.
               action: ampora cluster status
+
+  - name: an issuer fails once
+    interval: 1m
+    input_series:
+      - {series: 'ampora_issuer_failures_total{job="ampora",instance="a"}', values: '0x20 1x40'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: AmporaIssuerUnreachable, exp_alerts: []}
+      - {eval_time: 40m, alertname: AmporaIssuerUnreachable, exp_alerts: []}
+      - eval_time: 25m
+        alertname: AmporaIssuerUnreachable
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: Sign-ins or JWTs fail at a, because their issuer does not answer.
+              action: the log of the node states the reason; API tokens keep working

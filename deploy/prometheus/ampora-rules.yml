@@ -88,13 +88,11 @@ groups:
           action: ampora status shows the reason
 
       - alert: AmporaNodeFull
-        expr: |
-          sum by (job, namespace, instance) (ampora_opamp_active_sessions{job="ampora"})
-            > on (job, namespace, instance) 0.9 * ampora_opamp_max_sessions{job="ampora"}
+        expr: ampora_opamp_connections{job="ampora"} > 0.9 * ampora_opamp_max_sessions{job="ampora"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is close to its session limit."
+          summary: "{{ $labels.instance }} is close to its connection limit."
           action: raise opamp.max_connections, or add a node
 
       - alert: AmporaHistoryLost
@@ -242,3 +240,11 @@ groups:
         annotations:
           summary: The messages of a notification are not being delivered.
           action: ampora notifications list shows the error
+
+      # One failure counts, because people sign in rarely.
+      - alert: AmporaIssuerUnreachable
+        expr: increase(ampora_issuer_failures_total{job="ampora"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Sign-ins or JWTs fail at {{ $labels.instance }}, because their issuer does not answer."
+          action: the log of the node states the reason; API tokens keep working

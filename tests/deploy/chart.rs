@@ -78,6 +78,9 @@ fn impossible_values_are_refused_with_a_reason() {
         ("config.postgres.url=a", "a ConfigMap is not secret"),
         ("config.Backup.S3.SecretAccessKey=a", "use secret_access_key_file"),
         ("config.ConnectionStrings.Ampora=a", "a ConfigMap is not secret"),
+        ("config.Authentication.Oidc.ClientSecret=a", "use oidc.existingSecret"),
+        ("config.oidc.issuer=https://id.example.com", "sends people back"),
+        ("secretsKey.existingSecret=a,config.secrets.key_file=a", "the chart derives it"),
         ("admin.service.loadBalancerSourceRanges={10.0.0.0/8}", "needs the type LoadBalancer"),
         (r"podLabels.app\.kubernetes\.io/name=a", "the chart sets it"),
     ] {

@@ -9,7 +9,10 @@ admin:
   tlsSecret: certificate
   ingress: {enabled: true, host: ampora.example.com}
 postgres: {existingSecret: database}
+secretsKey: {existingSecret: vault}
+oidc: {existingSecret: provider}
 config:
+  oidc: {issuer: "https://id.example.com", client_id: ampora}
   node: {drain_seconds: 60}
   opamp: {max_message_bytes: 20971520}
   metrics: {auth: token}

@@ -9,10 +9,13 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use ampora_proto::wire::{AgentDescription, AgentToServer};
+use ampora_rest::flow::Telemetry;
+use ampora_rest::groups::PutGroup;
 use ampora_rest::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
-use ampora_test_kit::{Cluster, Process, source};
+use ampora_test_kit::requests::{assigning_at_once, put_group};
+use ampora_test_kit::{Api, Cluster, Process, TestProvider, source};
 use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -141,6 +144,8 @@ fn every_alert_fires_and_every_panel_has_data() {
     crate::regions::connect(&region, "eu", &cluster, &ampora_test_kit::requests::invitation("us"));
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trigger_agent_alerts(&prometheus, &cluster);
+    trigger_data_alert(&prometheus, &cluster);
+    trigger_issuer_alert(&prometheus, &cluster);
     trigger_postgres_alerts(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     for target in items(&dashboard["panels"]).iter().flat_map(|panel| items(&panel["targets"])) {
@@ -176,6 +181,28 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
         cluster[1].assign("edge", &format!("good: {}\n", versions.next().unwrap()));
         prometheus.has_fired("ReportsDelayed")
     });
+}
+
+fn trigger_data_alert(prometheus: &Prometheus, cluster: &Cluster) {
+    let yaml = "receivers: {otlp: {protocols: {http: {}}}}\nexporters: {debug: {}} # simulate-loss\n\
+                service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
+    prometheus.assert_fires_after(&["DataLost"], || {
+        cluster[3].create_version("lossy", yaml);
+        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("lossy", "conf=lossy") };
+        cluster[3].call(&put_group("lossy", &group));
+        cluster[3].simulate_agents("--count 2 --label conf=lossy --own-metrics --export-seconds 1 --seed 5")
+    });
+}
+
+fn trigger_issuer_alert(prometheus: &Prometheus, cluster: &Cluster) {
+    let provider = TestProvider::start();
+    let binding =
+        json!({"issuer": provider.url, "audience": TestProvider::CLIENT_ID, "claims": {"sub": "1"}, "role": "viewer"});
+    cluster[1].put("/role-bindings/ci", &binding).expect_success();
+    let mut job = Api::clone(&cluster[1]);
+    job.token = provider.jwt(&json!({}));
+    provider.set_down(true);
+    prometheus.assert_fires_after(&["IssuerUnreachable"], || job.try_get("/groups").expect_status(502));
 }
 
 fn trigger_postgres_alerts(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh BINARY: builds the packages, takes the .deb through its life under a real systemd, and runs the image.
+# packages.sh BINARY: builds the packages, takes the .debs through their life under a real systemd, and runs the image.
 # shellcheck source=tests/deploy/roots.sh
 . "$(dirname "$0")/roots.sh"
 running=
@@ -19,14 +19,22 @@ echo "== install"
 new_root trixie
 inside sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd procps' >/dev/null
 rm "$root/usr/sbin/policy-rc.d"
-for revision in 1 2; do cp "$work/$revision"/*.deb "$root/$revision.deb"; done
+for revision in 1 2; do
+	cp "$work/$revision"/ampora_*.deb "$root/program-$revision.deb"
+	cp "$work/$revision"/ampora-server_*.deb "$root/server-$revision.deb"
+done
 systemd-nspawn --quiet --directory "$root" --machine "ampora-$$" --register=no --keep-unit --private-network \
 	--console=passive --link-journal=no --boot >/dev/null &
 running=$!
 booted() { nsenter --target "$(pgrep -P "$running" -x systemd)" --all --root --wd env -i PATH=/usr/sbin:/usr/bin "$@"; }
 node_pid() { booted systemctl show --property MainPID --value ampora; }
 eventually booted systemctl is-active multi-user.target
-booted dpkg --install /1.deb
+booted dpkg --install /program-1.deb
+booted ampora enroll --help >/dev/null
+fails booted systemctl cat ampora
+fails booted getent passwd ampora
+[ ! -e "$root/etc/ampora" ]
+booted dpkg --install /server-1.deb
 booted systemctl is-enabled ampora
 first="$(node_pid)"
 contains "$(booted ps -o user= "$first")" '^ampora$'
@@ -39,7 +47,7 @@ booted bash -c '. /usr/share/bash-completion/completions/ampora && complete -p a
 
 echo "== upgrade"
 echo 'log: {level: warn}' >>"$root/etc/ampora/ampora.yaml"
-booted dpkg --install /2.deb
+booted dpkg --install /{program,server}-2.deb
 [ "$(node_pid)" != "$first" ]
 booted ampora groups show kept
 fails booted runuser -u nobody -- cat /etc/ampora/ampora.yaml
@@ -47,16 +55,16 @@ booted runuser -u nobody -- ampora groups show kept --token "$(cat "$root/var/li
 contains "$(booted ampora check config)" 'level: "?warn'
 
 echo "== remove, install again, purge"
-booted dpkg --remove ampora
+booted dpkg --remove ampora-server ampora
 fails booted pgrep -x ampora
 [ ! -e "$root/usr/bin/ampora" ]
-booted dpkg --install /2.deb
+booted dpkg --install /{program,server}-2.deb
 booted ampora groups show kept
 booted systemctl disable --now ampora
-booted dpkg --install /2.deb
+booted dpkg --install /{program,server}-2.deb
 fails booted systemctl is-active ampora
 booted systemctl enable ampora
-booted dpkg --purge ampora
+booted dpkg --purge ampora-server ampora
 [ -z "$(find "$root/etc" "$root/usr" -name '*ampora*')" ]
 [ -s "$root/var/lib/ampora/identity.json" ]
 kill "$running" && wait

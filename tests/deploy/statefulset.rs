@@ -98,7 +98,8 @@ fn one_pod_with_tls_scales_to_three_and_rejects_a_wrong_cluster_secret() {
         "own": {"secret": "a".repeat(32)},
         "certificate": {"tls.crt": pair.cert.pem(), "tls.key": pair.signing_key.serialize_pem()},
         "database": {"url": "postgres://ampora@127.0.0.1/absent"},
-        "chat": {"url": "http://127.0.0.1/absent"},
+        "vault": {"key": format!("{}=", "A".repeat(43))},
+        "provider": {"clientSecret": "client secret"},
     });
     pods.start(0);
     wait_for_cluster(&pods, 1);
@@ -106,6 +107,10 @@ fn one_pod_with_tls_scales_to_three_and_rejects_a_wrong_cluster_secret() {
     assert!(link.contains("https://ampora.example.com/"), "{link}");
     let file = pods.exec(0, "agents onboard --no-wait").unwrap();
     assert!(file.contains("wss://opamp.example.com"), "{file}");
+    let settings = pods.exec(0, "check config").unwrap();
+    for path in ["/run/ampora/secrets-key/key", "/run/ampora/oidc/clientSecret"] {
+        assert!(settings.contains(path), "{settings}");
+    }
 
     // Kubernetes adds the new pods before it restarts the first one with the new list of seeds.
     pods.release = Release::render(EVERYTHING);

@@ -59,6 +59,15 @@ admin:
 postgres:
   existingSecret: ""
 
+# A Secret with the key that encrypts secrets, from `openssl rand -base64 32`, under the key `key`.
+# If empty, the cluster creates the key, and you must export it: backups do not contain it.
+secretsKey:
+  existingSecret: ""
+
+# A Secret with the secret of the OpenID Connect client under the key `clientSecret`. Set the rest under `config.oidc`.
+oidc:
+  existingSecret: ""
+
 # Further keys of docs/reference/settings.md by section, such as `log: {level: debug}`.
 config: {}
 

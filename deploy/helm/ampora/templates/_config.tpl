@@ -27,6 +27,12 @@ cluster:
 {{- if .Values.postgres.existingSecret }}
 postgres: {url_file: /run/ampora/postgres/url}
 {{- end }}
+{{- if .Values.secretsKey.existingSecret }}
+secrets: {key_file: /run/ampora/secrets-key/key}
+{{- end }}
+{{- if .Values.oidc.existingSecret }}
+oidc: {client_secret_file: /run/ampora/oidc/clientSecret}
+{{- end }}
 {{- end -}}
 
 {{/* The keys that `config` can override. */}}

@@ -21,6 +21,9 @@
     {{- $problems = append $problems (printf "%s.service.loadBalancerSourceRanges needs the type LoadBalancer" $listener) -}}
   {{- end -}}
 {{- end -}}
+{{- if and (dig "oidc" "issuer" "" .config) (not .admin.ingress.enabled) (not (dig "admin" "public_url" "" .config)) -}}
+  {{- $problems = append $problems "config.oidc.issuer needs admin.ingress or config.admin.public_url: the provider sends people back there" -}}
+{{- end -}}
 {{- range $label, $_ := include "ampora.labels" $ | fromYaml -}}
   {{- if hasKey $.Values.podLabels $label -}}
     {{- $problems = append $problems (printf "podLabels cannot set %s: the chart sets it" $label) -}}
@@ -59,6 +62,8 @@
   "cluster.secret" "cluster.existingSecret"
   "connection_strings.ampora" "postgres.existingSecret"
   "connection_strings.ampora_read" "postgres.read_url_file with extraVolumes"
+  "oidc.client_secret" "oidc.existingSecret"
+  "authentication.oidc.client_secret" "oidc.existingSecret"
   "postgres.url" "postgres.existingSecret"
   "postgres.read_url" "read_url_file with extraVolumes" -}}
 {{- range $path := include "ampora.keyPaths" (dict "path" "config" "tree" .config) | splitList " " -}}

@@ -4,6 +4,8 @@
   "cluster" (.Values.cluster.existingSecret | default (printf "%s-cluster" $name))
   "agents-tls" .Values.agents.tlsSecret
   "admin-tls" .Values.admin.tlsSecret
+  "secrets-key" .Values.secretsKey.existingSecret
+  "oidc" .Values.oidc.existingSecret
   "postgres" .Values.postgres.existingSecret }}
 apiVersion: apps/v1
 kind: StatefulSet
