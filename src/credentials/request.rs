@@ -12,6 +12,17 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 /// The maximum size of a request in PEM. One with an RSA key of 8192 bits has about 3 kB.
 const REQUEST_BYTES_MAX: usize = 8 * 1024;
 
+/// The Ed25519 keys of small order, without the bit for the sign of x. Anybody can sign for such a key.
+const SMALL_ORDER_KEYS: [&str; 7] = [
+    "0000000000000000000000000000000000000000000000000000000000000000",
+    "0100000000000000000000000000000000000000000000000000000000000000",
+    "26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05",
+    "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a",
+    "ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
+    "edffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
+    "eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
+];
+
 /// A request whose sender has the private key.
 #[derive(Clone, Debug)]
 pub struct CertificateRequest {
@@ -72,11 +83,17 @@ impl CertificateRequest {
             info.subject_pki.raw.windows(id.len()).any(|bytes| *bytes == *id)
                 && algorithm.verify_signature(&key.key, info.raw, &request.signature_value.data).is_ok()
         });
-        if !is_signed {
+        if !is_signed || key.has_small_order() {
             return Err(RequestError::Signature);
         }
         let is_other = |name: &str| InstanceUid::try_parse(name).is_ok_and(|named| named != agent);
         if names(&request).into_iter().any(is_other) { Err(RequestError::OtherAgent) } else { Ok(key) }
+    }
+
+    fn has_small_order(&self) -> bool {
+        let Some((last, rest)) = self.key.split_last() else { return false };
+        let unsigned = format!("{}{:02x}", hex::encode(rest), last & 0x7f);
+        self.algorithm == &PKCS_ED25519 && SMALL_ORDER_KEYS.contains(&unsigned.as_str())
     }
 
     /// Returns the proof that a certificate for this key gives.
