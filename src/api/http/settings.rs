@@ -41,6 +41,8 @@ pub struct Settings {
     pub relying_party: Option<RelyingParty>,
     /// `opamp.path`.
     pub opamp_path: String,
+    /// `opamp.public_url`, unless `opamp.advertise` names the address for new agents.
+    pub opamp_url: Option<String>,
     /// Whether the OpAMP listener uses TLS.
     pub opamp_tls: bool,
     /// Checks the URLs of notifications, and sends their test messages.
@@ -68,6 +70,7 @@ impl Default for Settings {
             proxy_auth: false,
             relying_party: None,
             opamp_path: "/v1/opamp".to_owned(),
+            opamp_url: None,
             opamp_tls: false,
             sender: Sender::new(&Config::default()),
             dashboard: Dashboard::default(),

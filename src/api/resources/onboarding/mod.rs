@@ -10,6 +10,7 @@ use ampora_rest::onboarding::{AgentKind, Onboarding, OnboardingQuery, Onboarding
 use axum::Json;
 use axum::extract::State;
 use serde_json::json;
+use url::{Host, Url};
 
 use super::enrollment_tokens::OPERATOR_TTL_SECONDS_MAX;
 use crate::Api;
@@ -20,7 +21,7 @@ use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{Route, VIEWER};
 
 const LOOPBACK_NOTE: &str =
-    "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
+    "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.public_url.";
 
 const NO_TEAM_NOTE: &str = "With opamp.auth: open, a new agent has no team. You see it once an administrator of the \
                             cluster has set its label ampora.team.";
@@ -55,9 +56,10 @@ async fn show(
     let node = view.fleet.node(api.backend.status().node);
     let node = node.ok_or_else(|| Problem::new(Code::Unavailable, "the node is starting"))?;
     let address = reachable_address(&node.opamp_address, url.authority.host());
-    let is_tls = api.settings.opamp_tls || address.ends_with(":443");
-    let scheme = if is_tls { "wss" } else { "ws" };
-    let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
+    let scheme = if api.settings.opamp_tls || address.ends_with(":443") { "https" } else { "http" };
+    let origin = api.settings.opamp_url.clone().unwrap_or_else(|| format!("{scheme}://{address}"));
+    let is_tls = origin.starts_with("https");
+    let endpoint = origin.replacen("http", "ws", 1) + &api.settings.opamp_path;
     let needs_token = api.settings.agents_enroll && kind != AgentKind::Kubernetes;
     let label_options: String = labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))).collect();
     let team_option = view.fleet.scope().map(|team| option("team", team)).unwrap_or_default();
@@ -77,7 +79,6 @@ async fn show(
         };
         OnboardingStep { text, title: title.to_owned() }
     });
-    let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     let team_note = (!api.settings.agents_enroll && api.team().is_some()).then_some(NO_TEAM_NOTE);
     Ok(Json(Onboarding {
         about: texts::about(kind).to_owned(),
@@ -87,13 +88,23 @@ async fn show(
         needs_token,
         token_exchange_only: kind == AgentKind::Supervisor,
         token_ttl_seconds: OPERATOR_TTL_SECONDS_MAX,
-        note: team_note.or(is_loopback.then_some(LOOPBACK_NOTE)).map(str::to_owned),
+        note: team_note.or(is_loopback(&origin).then_some(LOOPBACK_NOTE)).map(str::to_owned),
     }))
 }
 
 /// Returns an option of a command, with a space before it and its value quoted for the shell.
 fn option(name: &str, value: &str) -> String {
     format!(" --{name}='{}'", value.replace('\'', r"'\''"))
+}
+
+/// Returns whether a URL leads each machine to itself.
+fn is_loopback(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback() || address.is_unspecified(),
+        Some(Host::Ipv6(address)) => address.is_loopback() || address.is_unspecified(),
+        Some(Host::Domain(name)) => name == "localhost",
+        None => false,
+    })
 }
 
 /// Replaces a wildcard listen address with the host at which the client reached this node.
@@ -126,6 +137,20 @@ mod tests {
                 assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll && kind != "kubernetes"));
             }
             app.get("/onboarding/other").await.problem(400, "invalid_parameter");
+        }
+    }
+
+    #[tokio::test]
+    async fn instructions_use_the_public_url_and_warn_if_other_hosts_cannot_reach_it() {
+        for (url, endpoint, is_local) in [
+            (None, "ws://127.0.0.1:4320/v1/opamp", true),
+            (Some("http://localhost:80"), "ws://localhost:80/v1/opamp", true),
+            (Some("https://opamp.example.com"), "wss://opamp.example.com/v1/opamp", false),
+        ] {
+            let app = TestApp::with(Settings { opamp_url: url.map(str::to_owned), ..Settings::default() });
+            let answer = app.get("/onboarding/supervisor").await;
+            let shown = answer.ok(200);
+            assert_eq!((shown["endpoint"].as_str(), shown["note"].is_string()), (Some(endpoint), is_local));
         }
     }
 

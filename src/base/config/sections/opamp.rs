@@ -36,7 +36,7 @@ section! {
         /// Address for agents, for both WebSocket and plain HTTP. A non-loopback address requires `opamp.auth`.
         listen: SocketAddr = loopback(4320) => address();
         /// The address that instructions for new agents use; port 443 implies TLS.
-        advertise: Option<String> => host_and_port().or("the listener's address");
+        advertise: Option<String> => host_and_port().or("`opamp.public_url`, or the listener's address");
         /// The URL at which collectors reach this listener, such as `https://opamp.example.com`. They send their own
         /// telemetry there. An agent gets a new URL with its next configuration, or with `agents push`.
         public_url: Option<String> => parsed("URL", parse_public_url).or("the address by which each agent connects");
