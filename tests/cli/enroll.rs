@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 
 use ampora_proto::wire::{AgentDescription, AgentToServer, ServerToAgent};
-use ampora_test_kit::{Node, TestProvider, eventually, free_port, http_client};
+use ampora_test_kit::{Node, Process, TestProvider, eventually, free_port, http_client};
 use prost::Message;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -165,12 +167,16 @@ fn units_are_installed_once_and_a_renewal_restarts_nothing() {
     let uid = host.enroll(&options, &token);
     let calls = |verb: &str| {
         let start = format!("{verb} opampsupervisor.service");
-        ["daemon-reload", "enable --now ampora-renew.timer", "enable opampsupervisor.service", &start]
-            .map(str::to_owned)
+        let timer = ["daemon-reload", "enable --now ampora-renew.timer", "restart ampora-renew.service"];
+        [["daemon-reload", "enable opampsupervisor.service", &start], timer].concat().join("\n")
     };
-    assert_eq!(host.take_systemctl_calls(), calls("restart"));
+    assert_eq!(host.take_systemctl_calls().join("\n"), calls("restart"));
     assert_eq!(host.enroll(&options, &token), uid);
-    assert_eq!(host.take_systemctl_calls(), calls("start"));
+    assert_eq!(host.take_systemctl_calls().join("\n"), calls("start"));
+    assert_contains(&host.read("units/ampora-renew.timer"), &["OnUnitActiveSec=21600\n"]);
+    let trusted = host.settings()["agent"]["env"]["SSL_CERT_DIR"].to_string();
+    assert_contains(&trusted, &["/supervisor.ampora:${env:SSL_CERT_DIR:-/etc/ssl/certs:"]);
+    assert_eq!(trusted.matches("supervisor.ampora").count(), 1);
 
     let (settings, certificate) = (host.read("supervisor.yaml"), host.read("supervisor.ampora/certificate.pem"));
     let unit = host.read("units/ampora-renew.service");
@@ -182,25 +188,67 @@ fn units_are_installed_once_and_a_renewal_restarts_nothing() {
 }
 
 #[test]
+fn the_timer_suits_a_short_lifetime_and_ends_with_the_certificate() {
+    let files = Home::new();
+    let node = files.start(&["opamp"], &["opamp.auth=token", "agents.certificate_lifetime_seconds=3600"]);
+    let (host, token) = (new_host(&node, "host"), exchange_token(&node));
+    host.enroll(&format!("--url=wss://{} --ca-file=../ca.pem --certificate --install", node.opamp_addr), &token);
+    assert_contains(&host.read("units/ampora-renew.timer"), &["OnUnitActiveSec=600\n"]);
+
+    fs::remove_file(host.dir.join("supervisor.ampora/certificate.pem")).unwrap();
+    host.enroll("--new-identity --install", &token);
+    assert_contains(&host.read("systemctl.log"), &["disable --now ampora-renew.timer"]);
+    assert_eq!(host.read("units/ampora-renew.timer") + &host.read("units/ampora-renew.service"), "");
+}
+
+/// Starts a process that looks like the collector of `edge.service`.
+fn run_collector(host: &Host) -> Process {
+    host.write("edge.service", "[Service]\nExecStart=/opt/otelcol-edge $OPTIONS\nEnvironmentFile=/opt/edge.env\n");
+    let mut command = Command::new("/bin/sh");
+    command.arg0("/opt/otelcol-edge").args(["-c", "read line", "--config", "/opt/edge.yaml", "--set", "a=$b"]);
+    let process = Process::spawn(command.stdin(Stdio::piped()));
+    host.write("collector-pid", &process.pid().to_string());
+    process
+}
+
+#[test]
 fn a_running_collector_is_taken_over_only_if_asked() {
     let (node, token, url) = start();
     let host = new_host(&node, "host");
-    host.write("collector-runs", "");
-    host.write("collector.yaml", "receivers: {}");
-    assert_contains(&host.try_enroll(&format!("{url} --install"), &token).printed(), &["is left as it is"]);
-    assert!(host.settings()["agent"]["config_files"].is_null());
-    assert!(!host.take_systemctl_calls().concat().contains("otelcol"));
+    let (take_over, drop_in) = ("--install --take-over", "units/opampsupervisor.service.d/ampora-take-over.conf");
+    assert_contains(&host.try_enroll(&format!("{url} {take_over}"), &token).failed(1), &["no running collector"]);
+
+    let _collector = run_collector(&host);
+    assert_contains(
+        &host.try_enroll(&format!("{url} --install"), &token).printed(),
+        &["edge.service is left as it is"],
+    );
+    let beside = host.settings()["agent"]["config_files"].clone();
+    assert_eq!(beside[1], "$OWN_TELEMETRY_CONFIG");
+    assert_contains(&fs::read_to_string(beside[0].as_str().unwrap()).unwrap(), &["port: 0"]);
+    assert!(!host.take_systemctl_calls().concat().contains("edge"));
 
     host.write("supervisor-fails", "");
-    host.try_enroll("--install --take-over=collector.yaml", "").failed(1);
-    assert_eq!(host.take_systemctl_calls().last().unwrap(), "enable --now otelcol-contrib.service");
+    assert_contains(&host.try_enroll(take_over, "").failed(1), &["edge.service runs again"]);
+    assert!(host.take_systemctl_calls().contains(&"start edge.service".to_owned()) && host.read(drop_in).is_empty());
+    assert_eq!(host.settings()["agent"]["config_files"], beside);
+
     fs::remove_file(host.dir.join("supervisor-fails")).unwrap();
-    host.enroll("--install --take-over=collector.yaml", "");
+    host.enroll(take_over, "");
+    assert_eq!(host.take_systemctl_calls()[3..], ["restart opampsupervisor.service", "disable edge.service"]);
+    let agent = host.settings()["agent"].clone();
     assert_eq!(
-        host.take_systemctl_calls()[2..],
-        ["disable --now otelcol-contrib.service", "restart opampsupervisor.service"]
+        [&agent["executable"], &agent["config_files"]],
+        [&json!("/opt/otelcol-edge"), &json!(["/opt/edge.yaml"])]
     );
-    assert_eq!(host.settings()["agent"]["config_files"].as_array().unwrap().len(), 1);
+    assert_eq!(agent["args"][2], "--set=a=$$b");
+    assert_contains(&host.read(drop_in), &["[Service]\nEnvironmentFile=/opt/edge.env\nUser=", "stop \"edge.service\""]);
+    assert_contains(&host.read("units/edge.service.d/ampora-taken-over.conf"), &["ConditionPathExists=!/", drop_in]);
+
+    host.write("collector-pid", "0");
+    host.enroll(take_over, "");
+    assert_eq!(host.take_systemctl_calls().last().unwrap(), "start opampsupervisor.service");
+    assert_eq!(host.settings()["agent"], agent);
 }
 
 #[test]

@@ -35,7 +35,10 @@ impl Host {
         command.env("PATH", format!("{}:/usr/bin:/bin", source("tests/cli/bin").display()));
         command.arg("enroll").args(options.split_whitespace());
         command.args(["--supervisor-config=supervisor.yaml", "--storage-dir=supervisor-store", "--unit-dir=units"]);
-        command.arg("--supervisor").arg(&self.programs[0]).arg("--collector").arg(&self.programs[1]);
+        command.arg("--supervisor").arg(&self.programs[0]);
+        if !options.contains("--take-over") {
+            command.arg("--collector").arg(&self.programs[1]);
+        }
         if !token.is_empty() {
             self.write("token", token);
             command.arg("--token-file=token");

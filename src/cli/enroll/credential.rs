@@ -22,6 +22,17 @@ const CERTIFICATE: &str = "certificate.pem";
 /// A copy of `--ca-file`, which the supervisor's user may be unable to read.
 const AUTHORITIES: &str = "ca.pem";
 
+/// A part of the collector's configuration, with the text [`ANY_METRICS_PORT`].
+const METRICS: &str = "metrics.yaml";
+
+const ANY_METRICS_PORT: &str = "\
+# Another collector has port 8888, so this one serves its own metrics on any free port.
+service:
+  telemetry:
+    metrics:
+      readers: [{pull: {exporter: {prometheus: {host: localhost, port: 0}}}}]
+";
+
 /// A secret, or a uid and a key, that the cluster may have stored while the supervisor does not use it yet.
 const PENDING: &str = "pending";
 
@@ -88,6 +99,22 @@ impl CredentialFiles {
     /// Returns the directory for a supervisor's file: `config.ampora` for `config.yaml`.
     pub(super) fn beside(supervisor_file: &Path, owner: Option<Owner>) -> Self {
         Self { directory: supervisor_file.with_extension("ampora"), owner }
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Lets the collector start although another one has the default port for its own metrics.
+    pub(super) fn avoid_metrics_port(&self, file: &mut SupervisorFile<'_>) -> Result<(), EnrollError> {
+        self.write(METRICS, ANY_METRICS_PORT)?;
+        file.add_defaults(&self.path(METRICS));
+        Ok(())
+    }
+
+    /// Undoes [`Self::avoid_metrics_port`] in `file`.
+    pub(super) fn use_metrics_port(&self, file: &mut SupervisorFile<'_>) {
+        file.remove_defaults(&self.path(METRICS));
     }
 
     fn path(&self, name: &str) -> PathBuf {

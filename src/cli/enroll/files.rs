@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::fs::{Mode, OFlags};
 use tempfile::NamedTempFile;
@@ -92,6 +93,17 @@ pub(super) fn create_private_directory(path: &Path, owner: Option<Owner>) -> Res
         owner.map_or(Ok(()), |owner| owner.take(&directory))
     };
     create().map_err(file_error(path))
+}
+
+/// Gives a directory, if it exists, and everything in it to another owner. No link in it is followed.
+pub(super) fn give_away(directory: &Path, owner: Owner) -> Result<(), EnrollError> {
+    if !directory.is_dir() {
+        return Ok(());
+    }
+    let mut command = Command::new("chown");
+    command.args(["-hRP", &format!("{}:{}", owner.user, owner.group)]).arg(directory.join("."));
+    let status = command.status().map_err(file_error(directory))?;
+    if status.success() { Ok(()) } else { Err(file_error(directory)(io::Error::other("its owner cannot be changed"))) }
 }
 
 /// Returns the text of a file; `None` if it does not exist.

@@ -4,11 +4,13 @@
 //! the supervisor reads only after the answer. The cluster accepts the previous credential until the new one is used,
 //! and answers a repeated request in the same way. The command can therefore be interrupted anywhere, and run again.
 
+mod collector;
 mod credential;
 mod files;
 mod request;
 mod service;
 mod supervisor;
+mod systemd;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +18,7 @@ use std::path::{Path, PathBuf};
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::TrustError;
+use ampora_base::timestamp::parse_rfc3339;
 use ampora_credentials::issuance::{Issued, Request};
 use ampora_proto::identity::uuid_v7;
 use ampora_time::Clock;
@@ -23,6 +26,7 @@ use clap::Args;
 use url::Url;
 
 use self::credential::{CredentialFiles, Identity, Material};
+use self::files::Owner;
 use self::supervisor::SupervisorFile;
 use crate::client::{build_runtime, escape, parse_label, print_note, read_token};
 use crate::{CliError, ProcessContext, print};
@@ -52,9 +56,9 @@ pub struct EnrollArgs {
     /// Write and start the systemd units, with a timer that renews a certificate
     #[arg(long)]
     install: bool,
-    /// Keep running the configuration of the collector on this host; with --install, stop that collector
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "/etc/otelcol-contrib/config.yaml")]
-    take_over: Option<PathBuf>,
+    /// Replace the service of a running collector, and keep its pipelines [default: the one that runs otelcol]
+    #[arg(long, value_name = "SERVICE", requires = "install")]
+    take_over: Option<Option<String>>,
     /// Label that the agent reports; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
@@ -98,7 +102,9 @@ pub enum EnrollError {
     #[error("cannot use the key of the agent")]
     Key(#[from] rcgen::Error),
     /// The cluster has not answered.
-    #[error("cannot reach the cluster")]
+    #[error(
+        "cannot reach the cluster (check --url, which comes from opamp.public_url, and --ca-file for a private CA)"
+    )]
     Unreachable(#[from] reqwest::Error),
     /// The cluster cannot issue a credential now.
     #[error("{0}; run the command again later")]
@@ -116,11 +122,13 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     files::check_way(&path, 0, process)?;
     let supervisor = args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process));
     let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
-    file.apply(args)?;
     let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
-    let owner = service::owner(&file, args.install);
+    let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
+    file.apply(args, replaced)?;
+    let owner = replaced.map(|collector| collector.owner).or_else(|| service::owner(&file, args.install));
     if args.install || owner.is_some() {
-        files::check_way(&file.storage(), owner.map_or(0, |owner| owner.user), process)?;
+        let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
+        files::check_way(&file.storage(), user, process)?;
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
@@ -137,10 +145,20 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
 
     let mut needs_restart = credentials.has_pending();
     needs_restart |= credentials.store(identity.material.as_ref(), &issued, args.ca_file.as_deref(), &mut file)?;
+    let has_neighbor = units.as_ref().is_some_and(|units| !units.neighbors.is_empty());
+    if units.as_ref().is_some_and(service::Units::takes_over) {
+        credentials.use_metrics_port(&mut file);
+    } else if has_neighbor || file.is_new() && collector::is_metrics_port_taken() {
+        credentials.avoid_metrics_port(&mut file)?;
+    }
     needs_restart |= file.write(issued.instance_uid)?;
     credentials.remove_replaced(identity.is_certificate())?;
     if let Some(units) = &units {
-        units.install(&file, credentials.owner, identity.is_certificate(), needs_restart)?;
+        let installed = units.install(&mut file, &credentials, needs_restart);
+        // The certificate needs its renewals even if a collector could not be taken over.
+        let end = issued.expires_at.as_deref().and_then(parse_rfc3339);
+        let lifetime_seconds = end.map(|end| end.ms_since(SystemClock.wall_time()) / 1_000);
+        installed.and(units.schedule_renewal(&file, owner, lifetime_seconds))?;
     }
     credentials.discard_pending();
     report(&identity, &issued, &file, needs_restart && units.is_none())

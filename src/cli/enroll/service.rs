@@ -1,10 +1,14 @@
 //! Runs the supervisor under systemd, with a timer that renews its certificate.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::collector::{self, Collector};
+use super::credential::CredentialFiles;
 use super::files::{self, Owner};
 use super::supervisor::{COLLECTORS, SupervisorFile};
+use super::systemd::{self, quoted, systemctl};
 use super::{EnrollArgs, EnrollError, file_error};
 use crate::client::print_note;
 
@@ -17,19 +21,14 @@ const SUPERVISOR: &str = "opampsupervisor.service";
 const RENEWAL: &str = "ampora-renew.service";
 const TIMER: &str = "ampora-renew.timer";
 
-/// A host that was switched off renews soon after it starts. The delay spreads a fleet that starts at once.
-const TIMER_UNIT: &str = "\
-[Unit]
-Description=Renew the certificate of the OpAMP supervisor regularly
+/// The drop-in that gives the supervisor the settings of the service that it has taken over.
+const TAKE_OVER: &str = "opampsupervisor.service.d/ampora-take-over.conf";
 
-[Timer]
-OnBootSec=10s
-OnCalendar=00/6:00
-RandomizedDelaySec=5min
+/// The file in which a supervisor stores the configuration from the cluster.
+const REMOTE_CONFIG: &str = "last_recv_remote_config.dat";
 
-[Install]
-WantedBy=timers.target
-";
+/// The possible times between two renewals, in seconds. With few steps, each run of the command chooses the same one.
+const RENEWAL_SECONDS: [u64; 5] = [21_600, 3_600, 600, 60, 10];
 
 /// Returns the user that the supervisor runs as: the owner of its storage.
 ///
@@ -48,9 +47,10 @@ pub(super) struct Units {
     directory: PathBuf,
     supervisor: PathBuf,
     ampora: PathBuf,
-    /// The name of the collector's program, and so of its service.
-    collector: String,
-    takes_over: bool,
+    /// The collector whose place the supervisor takes.
+    pub(super) replaced: Option<Collector>,
+    /// The services of the collectors that keep running beside the supervisor.
+    pub(super) neighbors: Vec<String>,
 }
 
 impl Units {
@@ -61,77 +61,152 @@ impl Units {
     ) -> Result<Self, EnrollError> {
         let supervisor = supervisor
             .ok_or_else(|| EnrollError::Host("opampsupervisor is not in PATH: name it with --supervisor".into()))?;
-        std::fs::metadata(supervisor).map_err(file_error(supervisor))?;
+        fs::metadata(supervisor).map_err(file_error(supervisor))?;
         tempfile::tempfile_in(&args.unit_dir).map_err(file_error(&args.unit_dir))?;
-        systemctl(&["show-environment"])?;
+        let program = args.collector.as_deref().or(file.collector());
+        let services = collector::services(program)?;
+        let replaced = match &args.take_over {
+            Some(name) => Collector::find(name.as_deref(), program)?,
+            None => None,
+        };
+        if args.take_over.is_some() && replaced.is_none() && !args.unit_dir.join(TAKE_OVER).is_file() {
+            return Err(EnrollError::Host(
+                "no running collector was found: start its service, or name that after --take-over".into(),
+            ));
+        }
+        let is_second = |it: &Collector| !args.unit_dir.join(condition_of(&it.service)).is_file();
+        if args.unit_dir.join(TAKE_OVER).is_file() && replaced.as_ref().is_some_and(is_second) {
+            return Err(EnrollError::Host("the supervisor has taken over another collector already".into()));
+        }
+        let stays = |name: &String| replaced.as_ref().is_none_or(|collector| collector.service != *name);
         Ok(Self {
-            directory: args.unit_dir.clone(),
+            directory: files::absolute(&args.unit_dir)?,
             supervisor: files::absolute(supervisor)?,
             ampora: std::env::current_exe().map_err(file_error(Path::new("ampora")))?,
-            collector: file.collector().and_then(Path::file_name).unwrap_or_default().to_string_lossy().into_owned(),
-            takes_over: args.take_over.is_some(),
+            neighbors: services.into_iter().map(|(name, _)| name).filter(stays).collect(),
+            replaced,
         })
     }
 
-    /// Writes and starts the units. A running supervisor restarts only if `needs_restart` is set, or its unit changes.
+    /// Returns whether the supervisor runs the pipelines of a former service, or is about to.
+    pub(super) fn takes_over(&self) -> bool {
+        self.replaced.is_some() || self.directory.join(TAKE_OVER).is_file()
+    }
+
+    /// Writes and starts the supervisor's unit. It restarts only if `needs_restart` is set, or its unit changes.
     pub(super) fn install(
         &self,
-        file: &SupervisorFile<'_>,
-        owner: Option<Owner>,
-        has_certificate: bool,
+        file: &mut SupervisorFile<'_>,
+        credentials: &CredentialFiles,
         needs_restart: bool,
     ) -> Result<(), EnrollError> {
-        if Owner::of(&file.storage()).is_none() {
-            files::create_private_directory(&file.storage(), owner)?;
+        match (Owner::of(&file.storage()), credentials.owner) {
+            (None, owner) => files::create_private_directory(&file.storage(), owner)?,
+            (Some(old), Some(new)) if old.user != new.user => {
+                [credentials.directory(), &file.storage()].into_iter().try_for_each(|it| files::give_away(it, new))?;
+            }
+            (Some(_), _) => {}
         }
-        let user = owner.map_or_else(|| rustix::process::geteuid().as_raw(), |owner| owner.user);
+        let user = user_id(credentials.owner);
         let needs_restart = self.write(SUPERVISOR, &self.supervisor_unit(file, user))? || needs_restart;
-        if has_certificate {
-            self.write(RENEWAL, &self.renewal_unit(file, user))?;
-            self.write(TIMER, TIMER_UNIT)?;
-        }
         systemctl(&["daemon-reload"])?;
-        if has_certificate {
-            systemctl(&["enable", "--now", TIMER])?;
-        }
         systemctl(&["enable", SUPERVISOR])?;
-        self.start(if needs_restart { "restart" } else { "start" })?;
+        if let Some(collector) = &self.replaced {
+            if let Err(error) = self.take_over(collector, file) {
+                self.give_back(collector, file, credentials)?;
+                return Err(EnrollError::Host(format!("{} runs again, because {error}", collector.service)));
+            }
+            print_note(&format!("{} is disabled, and the supervisor runs its pipelines.", collector.service));
+        } else {
+            start(if needs_restart { "restart" } else { "start" }, false, file)?;
+        }
+        for service in &self.neighbors {
+            print_note(&format!("{service} is left as it is. --take-over moves its pipelines to the supervisor."));
+        }
         let user = if user == 0 { "root".to_owned() } else { format!("user {user}") };
         print_note(&format!("{SUPERVISOR} runs as {user}, the owner of {}.", file.storage().display()));
         Ok(())
     }
 
-    /// Starts the supervisor with this verb, in the place of the host's collector if that was asked for.
-    fn start(&self, verb: &str) -> Result<(), EnrollError> {
-        let collector = format!("{}.service", self.collector);
-        let has_collector =
-            ["is-active", "is-enabled"].iter().any(|question| systemctl(&[question, "--quiet", &collector]).is_ok());
-        if !(has_collector && self.takes_over) {
-            if has_collector {
-                print_note(&format!(
-                    "{collector} is left as it is. --take-over moves its pipelines to the supervisor."
-                ));
+    /// Starts the supervisor in the place of a collector.
+    ///
+    /// The supervisor's unit stops the collector, so that an interruption of this command leaves one of them running.
+    /// The condition keeps an upgrade of the collector's package from starting it again.
+    fn take_over(&self, collector: &Collector, file: &mut SupervisorFile<'_>) -> Result<(), EnrollError> {
+        let Collector { service, unit_settings, owner, .. } = collector;
+        let (user, storage) = (owner.user, quoted(&file.storage().to_string_lossy()));
+        let marker = self.directory.join(TAKE_OVER).to_string_lossy().replace('%', "%%");
+        self.write(&condition_of(service), &format!("[Unit]\nConditionPathExists=!{marker}\n"))?;
+        let stop = format!("ExecStartPre=-+systemctl stop {}", quoted(service));
+        self.write(TAKE_OVER, &format!("[Service]\n{unit_settings}User={user}\nReadWritePaths={storage}\n{stop}\n"))?;
+        file.take_over(collector);
+        file.save()?;
+        systemctl(&["daemon-reload"])?;
+        start("restart", true, file)?;
+        systemctl(&["disable", service])
+    }
+
+    /// Undoes [`Self::take_over`], and lets the supervisor run beside the collector.
+    fn give_back(
+        &self,
+        collector: &Collector,
+        file: &mut SupervisorFile<'_>,
+        credentials: &CredentialFiles,
+    ) -> Result<(), EnrollError> {
+        systemctl(&["stop", SUPERVISOR])?;
+        files::remove(&self.directory.join(TAKE_OVER))?;
+        files::remove(&self.directory.join(condition_of(&collector.service)))?;
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["start", &collector.service])?;
+        file.give_back(collector);
+        credentials.avoid_metrics_port(file)?;
+        file.save()?;
+        systemctl(&["start", SUPERVISOR])
+    }
+
+    /// Sets up the timer for a certificate that lasts this long. Without a certificate, removes the timer.
+    pub(super) fn schedule_renewal(
+        &self,
+        file: &SupervisorFile<'_>,
+        owner: Option<Owner>,
+        lifetime_seconds: Option<u64>,
+    ) -> Result<(), EnrollError> {
+        let Some(interval) = lifetime_seconds.map(renewal_seconds) else {
+            if files::read(&self.directory.join(TIMER))?.is_some_and(|stored| stored.starts_with(MARK)) {
+                systemctl(&["disable", "--now", TIMER, RENEWAL])?;
+                files::remove(&self.directory.join(RENEWAL))?;
+                files::remove(&self.directory.join(TIMER))?;
+                systemctl(&["daemon-reload"])?;
             }
-            return systemctl(&[verb, SUPERVISOR]);
-        }
-        systemctl(&["disable", "--now", &collector])?;
-        systemctl(&["restart", SUPERVISOR]).inspect_err(|_| {
-            drop(systemctl(&["disable", "--now", SUPERVISOR]).and(systemctl(&["enable", "--now", &collector])));
+            return Ok(());
+        };
+        let delay = (interval / 4).min(300);
+        self.write(RENEWAL, &self.renewal_unit(file, user_id(owner), delay))?;
+        self.write(TIMER, &timer_unit(interval, delay))?;
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["enable", "--now", TIMER])?;
+        // A first run shows now, instead of when the certificate expires, whether that user can run this program.
+        systemctl(&["restart", RENEWAL]).map_err(|_| {
+            EnrollError::Host(format!(
+                "{RENEWAL} cannot run {}: install it where every user can, such as in /usr/local/bin, and enroll again",
+                self.ampora.display()
+            ))
         })
     }
 
-    /// Writes a unit, unless someone else has. Returns whether it has changed.
+    /// Writes a unit or a drop-in, unless someone else has. Returns whether it has changed.
     fn write(&self, name: &str, text: &str) -> Result<bool, EnrollError> {
         let path = self.directory.join(name);
         if files::read(&path)?.is_some_and(|stored| !stored.starts_with(MARK)) {
             print_note(&format!("{} was not written by this command, and is left as it is.", path.display()));
             return Ok(false);
         }
+        fs::create_dir_all(path.parent().unwrap_or(&path)).map_err(file_error(&path))?;
         files::write(&path, &format!("{MARK}{text}"), 0o644, None)
     }
 
     fn supervisor_unit(&self, file: &SupervisorFile<'_>, user: u32) -> String {
-        let (program, settings, collector) = (quoted(&self.supervisor), quoted(&file.path), &self.collector);
+        let (program, settings) = (word(&self.supervisor), word(&file.path));
         format!(
             "\
 [Unit]
@@ -142,7 +217,6 @@ After=network-online.target
 [Service]
 Type=exec
 User={user}
-EnvironmentFile=-/etc/{collector}/{collector}.conf
 EnvironmentFile=-/etc/opampsupervisor/opampsupervisor.conf
 ExecStart={program} --config {settings}
 # The supervisor stops its collector itself.
@@ -156,8 +230,8 @@ WantedBy=multi-user.target
         )
     }
 
-    fn renewal_unit(&self, file: &SupervisorFile<'_>, user: u32) -> String {
-        let (program, settings) = (quoted(&self.ampora), quoted(&file.path));
+    fn renewal_unit(&self, file: &SupervisorFile<'_>, user: u32, delay: u64) -> String {
+        let (program, settings) = (word(&self.ampora), word(&file.path));
         format!(
             "\
 [Unit]
@@ -171,20 +245,67 @@ User={user}
 EnvironmentFile=-/etc/opampsupervisor/opampsupervisor.conf
 ExecStart={program} enroll --supervisor-config {settings}
 Restart=on-failure
-RestartSec=5min
+RestartSec={delay}
 "
         )
     }
 }
 
-/// Quotes a path for a command in a unit.
-fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('%', "%%").replace('$', "$$"))
+/// A host that was switched off renews soon after it starts. The delay spreads a fleet that starts at once.
+fn timer_unit(interval: u64, delay: u64) -> String {
+    format!(
+        "\
+[Unit]
+Description=Renew the certificate of the OpAMP supervisor regularly
+
+[Timer]
+OnActiveSec=10
+OnUnitActiveSec={interval}
+RandomizedDelaySec={delay}
+AccuracySec=1
+
+[Install]
+WantedBy=timers.target
+"
+    )
 }
 
-fn systemctl(arguments: &[&str]) -> Result<(), EnrollError> {
-    let failed = |reason: &str| EnrollError::Host(format!("`systemctl {}` has failed: {reason}", arguments.join(" ")));
-    let output = Command::new("systemctl").args(arguments).output().map_err(|error| failed(&error.to_string()))?;
-    if output.status.success() { Ok(()) } else { Err(failed(String::from_utf8_lossy(&output.stderr).trim())) }
+/// Returns a time between renewals with which several can fail before a certificate expires.
+fn renewal_seconds(lifetime_seconds: u64) -> u64 {
+    let [.., shortest] = RENEWAL_SECONDS;
+    RENEWAL_SECONDS.into_iter().find(|seconds| *seconds <= lifetime_seconds / 5).unwrap_or(shortest)
+}
+
+/// Starts the supervisor with this verb, and checks that it and its collector keep running.
+fn start(verb: &str, is_take_over: bool, file: &SupervisorFile<'_>) -> Result<(), EnrollError> {
+    systemctl(&[verb, SUPERVISOR])?;
+    // A configuration from the cluster may stop the collector, which is no fault of this host.
+    if systemd::keeps_running(SUPERVISOR, || is_take_over || !file.storage().join(REMOTE_CONFIG).is_file())? {
+        return Ok(());
+    }
+    let path = file.storage().join("agent.log");
+    let log = files::read_unless_link(&path).ok().flatten().unwrap_or_default();
+    let hint = if log.contains(":8888: bind") {
+        "; port 8888 is taken, so upgrade the supervisor or use --take-over"
+    } else {
+        ""
+    };
+    Err(EnrollError::Host(format!(
+        "the supervisor or its collector does not keep running: see `journalctl -u {SUPERVISOR}` and {}{hint}",
+        path.display()
+    )))
+}
+
+/// Returns the name of the drop-in that keeps a service from starting after it was taken over.
+fn condition_of(service: &str) -> String {
+    format!("{service}.d/ampora-taken-over.conf")
+}
+
+fn user_id(owner: Option<Owner>) -> u32 {
+    owner.map_or_else(|| rustix::process::geteuid().as_raw(), |owner| owner.user)
+}
+
+/// Quotes a path for a command in a unit.
+fn word(path: &Path) -> String {
+    quoted(&path.to_string_lossy()).replace('$', "$$")
 }

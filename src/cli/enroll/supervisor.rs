@@ -9,6 +9,7 @@ use memchr::memmem;
 use uuid::Uuid;
 use yaml_serde::Value;
 
+use super::collector::Collector;
 use super::files::{self, Owner};
 use super::{EnrollArgs, EnrollError};
 use crate::ProcessContext;
@@ -31,11 +32,17 @@ const DEFAULT_STORAGE: &str = "/var/lib/otelcol/supervisor";
 /// The file in that directory which holds the uid.
 const STATE_FILE: &str = "persistent_state.yaml";
 
-/// The names under which a collector is looked for, which are also those of its service and its user.
+/// The names under which a collector is looked for, which are also those of its user.
 pub(super) const COLLECTORS: [&str; 2] = ["otelcol-contrib", "otelcol"];
 
 /// The text in a Go program before the minor version of the collector's libraries. The supervisor has no `--version`.
 const VERSION_MARK: &[u8] = b"dep\tgo.opentelemetry.io/collector/config/confighttp\tv0.";
+
+/// The entry of `agent.config_files` for the telemetry that the server offers. It replaces the lists of earlier entries.
+const OWN_TELEMETRY: &str = "$OWN_TELEMETRY_CONFIG";
+
+/// The directories in which a collector finds the CAs of the system, as the supervisor expands them.
+const SYSTEM_AUTHORITIES: &str = "${env:SSL_CERT_DIR:-/etc/ssl/certs:/etc/pki/tls/certs}";
 
 /// The settings of a supervisor.
 pub(super) struct SupervisorFile<'a> {
@@ -73,14 +80,19 @@ impl<'a> SupervisorFile<'a> {
         Ok(file)
     }
 
-    /// Takes the options into the settings.
-    pub(super) fn apply(&mut self, args: &EnrollArgs) -> Result<(), EnrollError> {
+    pub(super) fn is_new(&self) -> bool {
+        self.stored.is_none()
+    }
+
+    /// Takes the options into the settings, and the program of the collector that the supervisor replaces.
+    pub(super) fn apply(&mut self, args: &EnrollArgs, replaced: Option<&Collector>) -> Result<(), EnrollError> {
         if let Some(endpoint) = &args.endpoint {
             self.set(&["server", "endpoint"], endpoint.as_str());
         }
         let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.process));
-        if args.collector.is_some() || self.collector().is_none() {
-            let collector = args.collector.clone().or_else(found);
+        let named = args.collector.clone().or_else(|| replaced.map(|it| it.program.clone()));
+        if named.is_some() || self.collector().is_none() {
+            let collector = named.or_else(found);
             let collector = collector
                 .ok_or_else(|| EnrollError::Host("no collector is in PATH: name it with --collector".into()))?;
             self.set_path(&["agent", "executable"], &files::absolute(&collector)?);
@@ -94,20 +106,63 @@ impl<'a> SupervisorFile<'a> {
                 args.storage_dir.clone().or(configured.map(beside)).unwrap_or_else(|| DEFAULT_STORAGE.into());
             self.set_path(&["storage", "directory"], &files::absolute(&directory)?);
         }
-        if let Some(configuration) = &args.take_over {
-            fs::metadata(configuration).map_err(super::file_error(configuration))?;
-            let name = Value::from(files::absolute(configuration)?.to_string_lossy().into_owned());
-            let mut names = self.settings["agent"]["config_files"].as_sequence().cloned().unwrap_or_default();
-            if !names.contains(&name) {
-                names.insert(0, name);
-            }
-            self.set(&["agent", "config_files"], names);
-        }
         for (key, value) in &args.labels {
             // The supervisor would expand `${…}`.
             self.set(&["agent", "description", "non_identifying_attributes", key], value.replace('$', "$$"));
         }
         Ok(())
+    }
+
+    /// Makes the supervisor start its collector with the files and arguments of another.
+    pub(super) fn take_over(&mut self, collector: &Collector) {
+        self.prepend("config_files", &escaped(&collector.config_files));
+        self.prepend("args", &escaped(&collector.arguments));
+    }
+
+    /// Undoes [`Self::take_over`].
+    pub(super) fn give_back(&mut self, collector: &Collector) {
+        self.withdraw("config_files", &escaped(&collector.config_files));
+        self.withdraw("args", &escaped(&collector.arguments));
+    }
+
+    /// Adds a file to the collector's configuration that everything else overrides, even the offered telemetry.
+    pub(super) fn add_defaults(&mut self, path: &Path) {
+        if !self.list("config_files").contains(&OWN_TELEMETRY.into()) {
+            self.prepend("config_files", &[OWN_TELEMETRY.into()]);
+        }
+        self.prepend("config_files", &escaped(&[path.to_string_lossy().into_owned()]));
+    }
+
+    /// Undoes [`Self::add_defaults`].
+    pub(super) fn remove_defaults(&mut self, path: &Path) {
+        self.withdraw("config_files", &escaped(&[path.to_string_lossy().into_owned()]));
+        // A supervisor puts this entry first by itself.
+        if self.list("config_files").first().is_some_and(|first| first == OWN_TELEMETRY) {
+            self.withdraw("config_files", &[OWN_TELEMETRY.into()]);
+        }
+    }
+
+    /// Returns a list under `agent`.
+    fn list(&self, key: &str) -> Vec<Value> {
+        self.settings["agent"][key].as_sequence().cloned().unwrap_or_default()
+    }
+
+    /// Puts items at the start of a list under `agent`, and nowhere else in it.
+    fn prepend(&mut self, key: &str, items: &[Value]) {
+        let mut list = self.list(key);
+        list.retain(|item| !items.contains(item));
+        self.set_list(key, [items, &list].concat());
+    }
+
+    /// Removes items from a list under `agent`.
+    fn withdraw(&mut self, key: &str, items: &[Value]) {
+        let mut list = self.list(key);
+        list.retain(|item| !items.contains(item));
+        self.set_list(key, list);
+    }
+
+    fn set_list(&mut self, key: &str, list: Vec<Value>) {
+        if list.is_empty() { self.remove(&["agent"], &[key]) } else { self.set(&["agent", key], list) }
     }
 
     /// Returns a setting if it is a text, as the supervisor expands it.
@@ -171,7 +226,14 @@ impl<'a> SupervisorFile<'a> {
         self.text(&["server", "tls", "cert_file"]).is_some_and(|used| Path::new(&used) == path)
     }
 
+    /// Makes the supervisor trust only these CAs, and its collector, which sends its own telemetry, trust them too.
     pub(super) fn trust(&mut self, authorities: &Path) {
+        let directory = authorities.parent().unwrap_or(authorities).to_string_lossy();
+        let others = self.settings["agent"]["env"]["SSL_CERT_DIR"].as_str().unwrap_or(SYSTEM_AUTHORITIES);
+        if !others.split(':').any(|other| other == directory) {
+            let directories = format!("{directory}:{others}");
+            self.set(&["agent", "env", "SSL_CERT_DIR"], directories);
+        }
         self.remove(&["server", "tls"], &["ca_pem"]);
         self.set_path(&["server", "tls", "ca_file"], authorities);
     }
@@ -195,10 +257,15 @@ impl<'a> SupervisorFile<'a> {
     }
 
     /// Writes the file, and makes the supervisor use `uid` from its next start. Returns whether anything has changed.
-    ///
-    /// Comments are lost, so the first text is kept beside the file.
     pub(super) fn write(&mut self, uid: Uuid) -> Result<bool, EnrollError> {
         self.set(&["agent", "instance_id"], uid.to_string());
+        let is_changed = self.save()?;
+        let has_other_uid = self.stored_uid()?.is_some_and(|stored| stored != uid);
+        Ok(has_other_uid && files::remove(&self.storage().join(STATE_FILE))? || is_changed)
+    }
+
+    /// Writes the file, and returns whether it has changed. Comments are lost, so the first text is kept beside it.
+    pub(super) fn save(&mut self) -> Result<bool, EnrollError> {
         let is_changed = self.stored.as_ref().is_none_or(|(_, stored)| *stored != self.settings);
         if is_changed {
             // The path may be a link, such as into a directory that a tool manages.
@@ -211,9 +278,9 @@ impl<'a> SupervisorFile<'a> {
             }
             let text = yaml_serde::to_string(&self.settings).map_err(|error| EnrollError::Host(error.to_string()))?;
             files::write(&target, &text, mode, owner)?;
+            self.stored = Some((text, self.settings.clone()));
         }
-        let has_other_uid = self.stored_uid()?.is_some_and(|stored| stored != uid);
-        Ok(has_other_uid && files::remove(&self.storage().join(STATE_FILE))? || is_changed)
+        Ok(is_changed)
     }
 
     fn set_path(&mut self, keys: &[&str], path: &Path) {
@@ -239,6 +306,11 @@ impl<'a> SupervisorFile<'a> {
             |key: &Value| key.as_str().is_some_and(|key| names.iter().any(|it| it.eq_ignore_ascii_case(key)));
         map.into_iter().for_each(|map| map.retain(|key, _| !is_named(key)));
     }
+}
+
+/// Returns texts as settings that the supervisor does not expand.
+fn escaped(texts: &[String]) -> Vec<Value> {
+    texts.iter().map(|text| text.replace('$', "$$").into()).collect()
 }
 
 /// Returns the 164 of a supervisor of version 0.164.

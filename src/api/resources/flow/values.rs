@@ -89,7 +89,7 @@ pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
         }
         SilenceCause::Unreachable => {
             "The collector probably cannot reach the offered address, or does not trust its certificate. Check \
-             `opamp.public_url` and the proxy, and set SSL_CERT_FILE in the supervisor's `agent.env` for a private CA."
+             `opamp.public_url` and the proxy, and run `ampora enroll --ca-file FILE --install` for a private CA."
         }
         SilenceCause::Stopped => "The collector has stopped sending its metrics. It may still deliver data.",
     }
