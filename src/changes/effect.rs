@@ -150,6 +150,7 @@ fn started(rollout: &Rollout, wall_time: WallTime) -> StartedRollout {
         group: Arc::clone(&rollout.group),
         plan: plan_name(&rollout.plan),
         to: group_version(&rollout.to),
+        renewed_secrets: rollout.renewed_secrets().into_iter().cloned().collect(),
         starts_at: held_until.map(rfc3339),
         plan_of: rollout.plan_of.map(|id| id.to_string()),
     }

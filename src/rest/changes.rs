@@ -100,6 +100,9 @@ pub struct StartedRollout {
     pub group: Arc<str>,
     pub plan: RolloutPlan,
     pub to: GroupVersion,
+    /// The secrets that get a new value. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renewed_secrets: Vec<Arc<str>>,
     /// The time at which its start time and change window first allow offers; null if they allow them now.
     pub starts_at: Option<String>,
     /// The id of the rollout whose plan it takes over.

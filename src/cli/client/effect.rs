@@ -126,7 +126,13 @@ fn end_line(EndedRollout { rollout, started_by, group, state }: &EndedRollout, r
     format!("rollout {} of {}, started by {}, {outcome}", cell(rollout), cell(group), cell(started_by))
 }
 
-fn start_line(StartedRollout { group, plan, to, starts_at, plan_of }: &StartedRollout, run: Run) -> String {
+fn start_line(started: &StartedRollout, run: Run) -> String {
+    let StartedRollout { group, plan, to, renewed_secrets, starts_at, plan_of } = started;
+    let secrets = match &renewed_secrets[..] {
+        [] => String::new(),
+        [secret] => format!(" with a new value of {}", cell(secret)),
+        secrets => format!(" with new values of {}", enumerated(secrets.iter().map(cell))),
+    };
     let manner = match plan {
         RolloutPlan::SlowStart => "by slow start".to_owned(),
         RolloutPlan::AllAtOnce => "all at once".to_owned(),
@@ -136,7 +142,7 @@ fn start_line(StartedRollout { group, plan, to, starts_at, plan_of }: &StartedRo
     let origin = plan_of.as_ref().map(|id| format!(", with the plan of rollout {} from its first stage", cell(id)));
     let time = starts_at.as_ref().map_or("now".to_owned(), |time| format!("at {}", cell(time)));
     let origin = origin.unwrap_or_default();
-    format!("{} {} out {} {manner}{origin}, starting {time}", cell(group), run.verb("roll"), cell(to))
+    format!("{} {} out {}{secrets} {manner}{origin}, starting {time}", cell(group), run.verb("roll"), cell(to))
 }
 
 #[cfg(test)]
@@ -154,7 +160,7 @@ mod tests {
 
     fn started(group: &str, plan: RolloutPlan) -> StartedRollout {
         let to = GroupVersion { parts: Vec::new(), hash: String::new(), name: "edge".into(), version: 4 };
-        StartedRollout { group: group.into(), plan, to, starts_at: None, plan_of: None }
+        StartedRollout { group: group.into(), plan, to, renewed_secrets: Vec::new(), starts_at: None, plan_of: None }
     }
 
     fn ended(rollout: &str, group: &str, state: RolloutState) -> EndedRollout {
@@ -168,6 +174,7 @@ mod tests {
             plan_of: Some("52".to_owned()),
             ..started("prod-nodes", RolloutPlan::Staged)
         };
+        let renewing = StartedRollout { renewed_secrets: vec!["key".into()], ..started("lab", RolloutPlan::AllAtOnce) };
         Effect {
             changed: 212,
             at_once: 18,
@@ -179,7 +186,7 @@ mod tests {
                 moved(Some("legacy"), None, 13),
                 moved(None, Some("canary"), 2),
             ],
-            starts: vec![started("canary", RolloutPlan::SlowStart), started("lab", RolloutPlan::AllAtOnce), inheriting],
+            starts: vec![started("canary", RolloutPlan::SlowStart), renewing, inheriting],
             ends: vec![
                 ended("52", "prod-nodes", RolloutState::Replaced),
                 ended("53", "legacy", RolloutState::RollingBack),

@@ -93,6 +93,7 @@ async fn a_new_value_is_one_change_for_all_its_groups_and_the_same_value_is_none
     let groups: Vec<_> = changed["effect"]["starts"].as_array().unwrap().iter().map(|it| &it["group"]).collect();
     assert_eq!((groups, effect(&changed)), (vec![&json!("edge"), &json!("prod")], effect(&dry_run)));
     assert_eq!(changed["effect"]["diffs"], json!([{"group": "prod", "text": "# secret key changed\n"}]));
+    assert_eq!(changed["effect"]["starts"][1]["renewed_secrets"], json!(["key"]));
     assert_eq!((desired_values(&app, agent), &changed["hosts"]), (vec![2], &json!(["otlp.example.com"])));
 
     // A secret that replaces a default is a change too.
