@@ -1,7 +1,7 @@
 //! Admits new agents only as fast as the log takes their claims, and history records their first reports.
 //!
 //! While history is behind, claims wait. While claims queue up, so do gateways (see [`super::batches`]) and new
-//! WebSockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
+//! sockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const TURN_MAX: Duration = Duration::from_millis(5);
 /// The longest wait of a WebSocket. It is then refused, and told when to try again.
 const LINE_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The line in which new WebSockets wait. They leave it one by one, so that each feels the effect of earlier ones.
+/// The line in which new sockets wait. They leave it one by one, so that each feels the effect of earlier ones.
 #[derive(Debug, Default)]
 pub(crate) struct SocketLine(tokio::sync::Mutex<()>);
 

@@ -139,7 +139,7 @@ pub struct AgentServer {
     pub registry: Registry,
     /// Claims, releases and reports that wait to be proposed to the log.
     pub batches: Arc<Batcher>,
-    /// New WebSockets that wait until the node can record their agents.
+    /// New sockets that wait until the node can record their agents.
     pub(crate) socket_line: SocketLine,
     /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
