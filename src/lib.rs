@@ -4,3 +4,4 @@
 
 pub mod node;
 pub mod serve;
+mod trace_export;

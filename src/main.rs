@@ -1,5 +1,5 @@
 //! The `ampora` binary: passes arguments, environment, host name and terminal properties to the
-//! command line. No other module reads the environment.
+//! command line. No other module reads the environment; only the library that exports traces does.
 
 use std::{
     collections::BTreeMap,

@@ -15,6 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 use crate::node::{self, RunOutcome};
+use crate::trace_export::TraceExport;
 
 /// How long the process waits at exit for its logs to be flushed.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,6 +54,7 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
     for note in &loaded.warnings {
         tracing::warn!("configuration: {note}");
     }
+    let traces = TraceExport::start(&sources.environment, loaded.config.node.name.as_deref());
     let opamp = &mut loaded.config.opamp;
     fit_connection_limit(&mut opamp.max_connections);
     // Telemetry gets only the files that agents leave.
@@ -66,6 +68,9 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
             never = reload_on_sighup(&sources, &startup_config, &logs) => match never {},
         }
     });
+    if let Some(traces) = traces {
+        traces.stop();
+    }
     logs.flush(LOG_FLUSH_TIMEOUT);
     match outcome.map_err(|error| CliError::Node(error.into()))? {
         RunOutcome::Stopped => Ok(()),

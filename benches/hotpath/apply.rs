@@ -93,7 +93,7 @@ fn entry(proposal: Proposal) -> Entry {
     Entry {
         fleet_time: FleetTime::from_ms(1),
         wall_time: WallTime::from_ms(1),
-        origin: Origin { actor: "node:1".into(), request_id: "".into(), idempotency: None, team: None },
+        origin: Origin { actor: "node:1".into(), request_id: "".into(), idempotency: None, team: None, trace: None },
         proposal,
     }
 }

@@ -69,6 +69,17 @@ pub struct KeyId(pub [u8; 16]);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
 
+/// Identifies a sampled span of a trace, so that spans on any node can name it as their parent.
+///
+/// The fleet stores it, but decides nothing by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TraceContext {
+    /// The id of the trace.
+    pub trace_id: [u8; 16],
+    /// The id of the span.
+    pub span_id: [u8; 8],
+}
+
 /// Implements `Display` and `Debug` for a hash, in hexadecimal.
 macro_rules! hex {
     ($name:ident) => {

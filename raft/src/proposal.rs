@@ -29,6 +29,7 @@ pub use crate::fleet::groups::move_overlays::EndedPart;
 pub use crate::fleet::regions::change_region::RegionStep;
 pub use crate::fleet::rollouts::move_rollouts::{RolloutMove, Step};
 use crate::fleet::{Context, Fleet};
+use crate::ids::TraceContext;
 use crate::outcome::{Outcome, Output, Rejection};
 
 /// A log entry: a proposal with its time and origin.
@@ -55,6 +56,8 @@ pub struct Origin {
     pub request_id: Arc<str>,
     /// Makes retries safe. Set if an operator's request has an idempotency key, supplied or generated.
     pub idempotency: Option<Idempotency>,
+    /// The span that made the proposal, if the request is traced.
+    pub trace: Option<TraceContext>,
 }
 
 /// An idempotency key and the digest of its request.

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::telemetry::names;
+use ampora_base::telemetry::{names, traces};
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
 use ampora_proto::{frame, wire};
-use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::TEXT_BYTES_MAX;
+use ampora_raft::fleet::{Basis, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable};
 use bytes::Bytes;
+use tracing::Span;
 
 use super::agent::Agent;
 use super::offers::OfferError;
@@ -157,6 +158,11 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
         }
         server.schedule(agent.uid, state.session.poll_timeout());
     });
+    if let Some(hash) = receipt.offer
+        && traces::is_on()
+    {
+        drop(offer_span(&server.consensus.view().fleet, agent.uid, ConfigHash(hash)));
+    }
     let sent_hash = receipt.offer.or(change.and_then(|change| change.kept_hash)).map(ConfigHash);
     if sent_hash.is_none() && sent_telemetry.is_none() {
         return;
@@ -166,6 +172,27 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     }
     let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
     server.batches.report(agent.uid, agent.with(|state| state.consumer()), update, &server.consensus, now);
+}
+
+/// Starts the span of an offer in the trace of the rollout that caused it, or from which the agent returns.
+#[cold]
+fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span> {
+    let record = fleet.agent_record(uid)?;
+    let desired = fleet.desired(record);
+    let release = desired.version.filter(|release| record.hash_of(release) == hash)?;
+    let rollout = match desired.basis {
+        Basis::Rollout(id) => fleet.rollout(id),
+        Basis::Kept | Basis::Settled => fleet.rollout_of(record.trial().filter(|trial| fleet.is_given_up(trial))?),
+    }?;
+    Some(traces::child_span(rollout.trace, || {
+        tracing::info_span!(
+            "offer",
+            agent.id = %uid,
+            group = &*rollout.group,
+            rollout.id = %rollout.id,
+            way_back = release.id != rollout.to.id,
+        )
+    }))
 }
 
 /// Builds a minimal acknowledgement.

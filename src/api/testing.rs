@@ -310,8 +310,13 @@ impl TestApp {
     /// Applies a proposal on behalf of the node.
     #[track_caller]
     pub(crate) fn apply(&self, proposal: Proposal) -> Outcome {
-        let origin =
-            Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None, team: None };
+        let origin = Origin {
+            actor: Arc::from("node:1"),
+            request_id: Arc::from("test"),
+            idempotency: None,
+            team: None,
+            trace: None,
+        };
         let outcome = self.memory.state.lock().apply(origin, proposal).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
         outcome

@@ -8,7 +8,13 @@ use ampora_raft::proposal::{Idempotency, Origin};
 
 /// Returns the origin of a proposal made by `node`.
 pub fn of_node(node: NodeId) -> Origin {
-    Origin { actor: format!("node:{node}").into(), request_id: Arc::from(""), idempotency: None, team: None }
+    Origin {
+        actor: format!("node:{node}").into(),
+        request_id: Arc::from(""),
+        idempotency: None,
+        team: None,
+        trace: None,
+    }
 }
 
 /// Like [`of_node`], with an idempotency key. Use the same `nonce` for all retries of one

@@ -18,7 +18,7 @@ const NOW: WallTime = WallTime::from_ms(1_800_000_000_000);
 const END: WallTime = WallTime::from_ms(1_800_000_060_000);
 
 fn apply(fleet: &mut Fleet, proposal: impl Into<Proposal>) {
-    let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
+    let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
     let entry = Entry { fleet_time: FleetTime::ZERO, wall_time: NOW, origin, proposal: proposal.into() };
     fleet.apply(1, &entry).outcome.check().unwrap();
 }
@@ -104,6 +104,7 @@ fn weak_requests_are_refused() {
     assert_eq!(parse(include_str!("fixtures/rsa-2048-sha256.csr")), Ok(()));
     assert_eq!(parse(include_str!("fixtures/rsa-2048-sha1.csr")), Err(RequestError::Signature));
     assert_eq!(parse(include_str!("fixtures/rsa-1024-sha256.csr")), Err(RequestError::Signature));
+    assert_eq!(parse(include_str!("fixtures/ed25519-small-order.csr")), Err(RequestError::Signature));
 }
 
 #[test]

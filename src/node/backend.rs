@@ -43,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 use super::catch_up::LagStatus;
 use super::listeners::ListenerCertificates;
 use super::peer_service::PeerService;
-use super::{health, startup};
+use super::{health, spans, startup};
 
 /// The timeout for fetching last-seen times from the nodes that agents are connected to.
 const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
@@ -237,7 +237,7 @@ impl Backend for NodeBackend {
 
     fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
-            let committed = self.consensus().submit(origin, proposal).await;
+            let committed = spans::submit(self.consensus(), origin, proposal).await;
             committed.map_err(|error| self.explain_error(error))
         }
         .boxed()

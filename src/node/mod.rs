@@ -16,6 +16,7 @@ pub mod peer_service;
 mod resume;
 mod run;
 mod runtime;
+mod spans;
 mod startup;
 mod usage;
 

@@ -172,7 +172,7 @@ pub async fn run(
     let (changes, lag) = (Changes::new(node), LagStatus::default());
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
     let journal = Arc::<Journal>::default();
-    let effects = journal.chain(changes.clone());
+    let effects = super::spans::chain(journal.chain(changes.clone()));
     let log = RunningLog::start(settings, runtime, &store, clock.clone(), effects).await?;
     let keys = KeySharing { vault, consensus: log.consensus.clone(), peers: peering.peers.clone() };
     peer_service.set_keys(keys.clone());

@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     fn apply(fleet: &mut Fleet, proposal: impl Into<Proposal>) {
-        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
+        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
         let entry = Entry { fleet_time: FleetTime::ZERO, wall_time: WallTime::ZERO, origin, proposal: proposal.into() };
         fleet.apply(1, &entry).outcome.check().unwrap();
     }

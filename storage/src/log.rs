@@ -344,7 +344,7 @@ mod tests {
         for (term, index) in entries {
             let mut id = state(*index).last().ok_or(io::ErrorKind::NotFound)?;
             id.leader_id.term = *term;
-            let origin = Origin { actor: "".into(), request_id: "".into(), idempotency: None, team: None };
+            let origin = Origin { actor: "".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
             let entry = proposal::Entry {
                 fleet_time: FleetTime::ZERO,
                 wall_time: WallTime::ZERO,

@@ -64,7 +64,7 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
         assign: Assign::Nothing,
         ..PutGroup::default()
     }));
-    let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None, team: None };
+    let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None, team: None, trace: None };
     let committed = consensus.submit(origin, put.by_operator("192.0.2.7".into()));
     let outcome = committed.await.unwrap().outcome;
     assert!(matches!(outcome, Outcome::Changed { .. }), "{outcome:?}");

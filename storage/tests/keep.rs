@@ -74,7 +74,7 @@ fn put_group(n: usize, selector_bytes: usize) -> Proposal {
 }
 
 async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
-    let origin = Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None };
+    let origin = Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None, trace: None };
     let committed = consensus.submit(origin, proposal).await;
     committed.unwrap().outcome
 }

@@ -291,6 +291,11 @@ service:
         Self { process: Process::with_children(dir, "collector", &[&[program.to_str().unwrap()], arguments].concat()) }
     }
 
+    /// Returns what the collector has printed.
+    pub(crate) fn output(&self) -> String {
+        self.process.log()
+    }
+
     /// Kills the collector.
     pub(crate) fn kill(self) {
         drop(self);

@@ -38,6 +38,7 @@ mod secrets;
 mod secure;
 mod settings;
 mod testbed;
+mod traces;
 mod tutorial;
 mod upgrades;
 mod yaml;

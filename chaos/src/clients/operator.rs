@@ -95,6 +95,7 @@ impl Operator {
             request_id: key.as_str().into(),
             idempotency: Some(Idempotency { key: key.as_str().into(), digest }),
             team: None,
+            trace: None,
         }
     }
 

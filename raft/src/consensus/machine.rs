@@ -165,6 +165,8 @@ impl StateMachine {
                 (Outcome::Done, Vec::new(), Vec::new(), Vec::new())
             }
             EntryPayload::Normal(entry) => {
+                let is_traced = entry.origin.trace.is_some() && index > self.last_replayed_index;
+                let _span = is_traced.then(|| self.sink.apply_span(index, entry));
                 let applied = self.fleet.apply(index, entry);
                 self.compare_digests(index, &entry.proposal);
                 (applied.outcome, applied.effects, applied.dirty, applied.puts)

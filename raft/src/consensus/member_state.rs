@@ -137,7 +137,13 @@ mod tests {
             let entry = Entry {
                 fleet_time: FleetTime::from_ms(1),
                 wall_time: WallTime::from_ms(1),
-                origin: Origin { actor: text.clone(), request_id: text.clone(), idempotency: None, team: None },
+                origin: Origin {
+                    actor: text.clone(),
+                    request_id: text.clone(),
+                    idempotency: None,
+                    team: None,
+                    trace: None,
+                },
                 proposal: Proposal::RegisterNode(RegisterNode {
                     node: NodeId(*node),
                     name: text.clone(),

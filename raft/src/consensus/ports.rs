@@ -11,12 +11,14 @@ use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{Membership, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
+use tracing::Span;
 
 use super::type_config::TypeConfig;
 use super::wire::{RaftRequest, RaftResponse};
 use crate::effect::Effect;
 use crate::fleet::Fleet;
 use crate::ids::NodeId;
+use crate::proposal::Entry;
 use crate::rows::{Row, RowKey};
 
 /// How far a state machine has applied the log. The content is opaque outside this module, but can be stored.
@@ -125,6 +127,11 @@ pub trait EffectSink: Send + Sync + 'static {
 
     /// Notes that a snapshot replaced the fleet at `index`, so that anything may have changed. Must not block.
     fn fleet_replaced(&self, _index: u64) {}
+
+    /// Starts the span that covers the application of a traced entry. Must not block.
+    fn apply_span(&self, _index: u64, _entry: &Entry) -> Span {
+        Span::none()
+    }
 }
 
 /// Receives durations for metrics.

@@ -175,6 +175,7 @@ impl Consensus {
             request_id: "".into(),
             idempotency: None,
             team: None,
+            trace: None,
         };
         let committed = self.propose_locally(origin, command.into()).await?;
         Ok(committed.outcome.into_result())

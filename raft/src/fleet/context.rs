@@ -11,7 +11,7 @@ use super::audit::{AuditedChange, Json};
 use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX, TEXT_BYTES_MAX};
 use super::sizes::encoded_bytes;
 use crate::effect::Effect;
-use crate::ids::DispatchId;
+use crate::ids::{DispatchId, TraceContext};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
 use crate::rows::{Row, RowKey};
@@ -35,6 +35,8 @@ pub struct Context<'a> {
     pub(super) team: Option<&'a Arc<str>>,
     /// The id of the request.
     pub(super) request_id: &'a Arc<str>,
+    /// The span that made the proposal.
+    pub(super) trace: Option<&'a TraceContext>,
     /// Whether the entry is only [rehearsed](super::Fleet::rehearse).
     pub(super) is_rehearsal: bool,
     /// The client's address, if an operator made the proposal.
@@ -62,6 +64,7 @@ impl<'a> Context<'a> {
             actor: &entry.origin.actor,
             team: None,
             request_id: &entry.origin.request_id,
+            trace: entry.origin.trace.as_ref(),
             is_rehearsal: false,
             client_address: None,
             audit_actor: None,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Admission, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan, Trial,
 };
-use crate::ids::{InstanceUid, ReleaseId, RolloutId};
+use crate::ids::{InstanceUid, ReleaseId, RolloutId, TraceContext};
 
 /// A rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +78,8 @@ pub struct Rollout {
     pub settled_at: Option<FleetTime>,
     /// The latest census.
     pub progress: Progress,
+    /// The span that proposed it, if the request was traced. The spans of its offers are children of that span.
+    pub trace: Option<TraceContext>,
 }
 
 impl Rollout {

@@ -114,7 +114,7 @@ impl Leader {
         let entry = Entry {
             fleet_time: self.stamp(clock_time),
             wall_time: WallTime::ZERO,
-            origin: Origin { actor: "node".into(), request_id: "".into(), idempotency, team: None },
+            origin: Origin { actor: "node".into(), request_id: "".into(), idempotency, team: None, trace: None },
             proposal,
         };
         let last_commit_at = self.pending.back().map_or(0, |last| last.commit_at);

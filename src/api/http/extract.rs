@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ampora_base::timestamp::parse_rfc3339;
 use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::TraceContext;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Command, Idempotency, Origin, Proposal, Verdict};
 use ampora_raft::rows::{Row, RowKey};
@@ -225,6 +226,7 @@ impl WriteRequest {
                 actor: Arc::clone(&caller.actor),
                 team: caller.team.clone(),
                 idempotency: Some(key),
+                trace: parts.extensions.get().copied(),
             },
             caller,
             client,
@@ -239,6 +241,7 @@ pub(crate) struct ReadRequest {
     pub(crate) caller: Caller,
     request_id: Arc<str>,
     client: ClientAddr,
+    trace: Option<TraceContext>,
 }
 
 impl ReadRequest {
@@ -253,6 +256,7 @@ impl ReadRequest {
             team: self.caller.team.clone(),
             request_id: audit_request_id(&self.request_id, &self.caller),
             idempotency: None,
+            trace: self.trace,
         };
         Ok(api.backend.submit(origin, self.client.audited(note.into())).await?.outcome.check()?)
     }
@@ -266,6 +270,7 @@ impl FromRequestParts<Api> for ReadRequest {
             caller: extension::<Caller>(parts)?,
             request_id: extension::<RequestId>(parts)?.0,
             client: extension::<ClientAddr>(parts)?,
+            trace: parts.extensions.get().copied(),
         })
     }
 }

@@ -18,6 +18,7 @@ pub mod problem;
 pub(crate) mod refusal_log;
 pub(crate) mod reject;
 pub(crate) mod request_layer;
+pub(crate) mod request_span;
 pub(crate) mod resource;
 pub(crate) mod route;
 pub(crate) mod run_change;

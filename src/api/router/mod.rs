@@ -26,6 +26,7 @@ use crate::Api;
 use crate::http::auth::{self, Access, Caller};
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::{self, RequestPermit};
+use crate::http::request_span;
 use crate::http::resource::Resource;
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::{self, regions};
@@ -133,6 +134,7 @@ async fn guard(State((api, rules)): State<(Api, Rules)>, mut request: Request, n
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
+    let span = request_span::start(&mut request);
     let allowed = auth::authorize(&caller, role).and_then(|()| rules.check_team(&caller, request.uri()));
     let permit = allowed.and_then(|()| RequestPermit::try_new(&api, &caller));
     let mut response = match permit {
@@ -145,6 +147,7 @@ async fn guard(State((api, rules)): State<(Api, Rules)>, mut request: Request, n
         }
         Err(problem) => problem.into_response(),
     };
+    request_span::record_status(&span, response.status());
     response.extensions_mut().insert::<Caller>(caller);
     response
 }

@@ -44,8 +44,13 @@ impl MemoryBackend {
         if let Some(peer_error) = state.cluster.peer_error.clone() {
             return Err(peer_error);
         }
-        let origin =
-            Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None, team: None };
+        let origin = Origin {
+            actor: Arc::from("node:1"),
+            request_id: Arc::from("test"),
+            idempotency: None,
+            team: None,
+            trace: None,
+        };
         state.apply(origin, Proposal::PutPeer(PutPeer { peer: peer(1) }));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Logs and metrics.
+//! Logs, metrics and traces.
 
 pub mod dispatches;
 pub mod exports;
@@ -13,3 +13,4 @@ pub mod peers;
 pub mod refusals;
 pub mod regions;
 mod rollouts;
+pub mod traces;

@@ -86,7 +86,7 @@ impl World {
     }
 
     pub(super) fn entry(&self, proposal: impl Into<Proposal>) -> Entry {
-        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
+        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
         Entry { fleet_time: self.fleet_time(), wall_time: self.wall_time_in(0), origin, proposal: proposal.into() }
     }
 

@@ -36,7 +36,7 @@ impl Fixture {
         let entry = Entry {
             fleet_time: FleetTime::from_ms(1),
             wall_time: WallTime::from_ms(1),
-            origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None },
+            origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None, trace: None },
             proposal,
         };
         self.fleet.apply(self.index, &entry)

@@ -213,7 +213,7 @@ impl Member {
     }
 
     pub(crate) async fn submit(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
-        let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None, team: None };
+        let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None, team: None, trace: None };
         self.consensus.submit(origin, proposal).await
     }
 }

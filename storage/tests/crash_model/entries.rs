@@ -137,7 +137,7 @@ pub(crate) fn entry(rng: &mut Rng, fleet: &Fleet) -> Entry {
     Entry {
         fleet_time: fleet.meta().fleet_time + rng.below(1_000),
         wall_time: WallTime::from_ms(1_700_000_000_000),
-        origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None },
+        origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None, team: None, trace: None },
         proposal: proposal(rng, fleet),
     }
 }

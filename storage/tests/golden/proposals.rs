@@ -9,7 +9,7 @@ pub(crate) mod groups;
 use std::sync::Arc;
 
 use ampora_raft::fleet::sizes::encoded_bytes;
-use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
+use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, TraceContext};
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_raft::selector::Selector;
@@ -247,10 +247,11 @@ fn proposals() -> Vec<Proposal> {
 pub(crate) fn entry(proposal: Proposal) -> Entry {
     let idempotency =
         matches!(proposal, Proposal::CreateVersion(_)).then(|| Idempotency { key: "key".into(), digest: [6; 32] });
+    let trace = idempotency.is_some().then_some(TraceContext { trace_id: [7; 16], span_id: [8; 8] });
     Entry {
         fleet_time: FleetTime::from_ms(123_456),
         wall_time: WallTime::from_ms(1_700_000_000_000),
-        origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency, team: None },
+        origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency, team: None, trace },
         proposal,
     }
 }

@@ -84,7 +84,7 @@ impl Fleet {
         let entry = Entry {
             fleet_time: self.meta.fleet_time,
             wall_time: restore.wall_time,
-            origin: Origin { actor: actor.into(), request_id: "".into(), idempotency: None, team: None },
+            origin: Origin { actor: actor.into(), request_id: "".into(), idempotency: None, team: None, trace: None },
             proposal: Proposal::Initialize(Initialize { lineage: restore.lineage, hash_key: self.meta.hash_key }),
         };
         let no_address: Arc<str> = "".into();

@@ -344,5 +344,6 @@ fn new_rollout(
         current_stage: -1,
         settled_at: None,
         progress: Progress::default(),
+        trace: cx.trace.copied(),
     }
 }

@@ -208,7 +208,7 @@ fn stamped(fleet_time: FleetTime, idempotency: Option<Idempotency>, proposal: Pr
     Entry {
         fleet_time,
         wall_time: WallTime::from_ms(1_000_000) + fleet_time.as_ms(),
-        origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency, team: None },
+        origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency, team: None, trace: None },
         proposal,
     }
 }

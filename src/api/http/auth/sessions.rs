@@ -52,6 +52,7 @@ impl Author {
             team: caller.team.clone(),
             request_id: format!("{}{TOKEN_SEPARATOR}{}", self.request_id.0, caller.token).into(),
             idempotency: None,
+            trace: None,
         };
         // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
         let proposal = if caller.role > Role::Viewer { self.client.audited(proposal) } else { proposal };

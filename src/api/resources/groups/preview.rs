@@ -89,6 +89,7 @@ async fn of_change(
         team: reader.caller.team.clone(),
         request_id: Arc::from(""),
         idempotency: None,
+        trace: None,
     };
     let (view, name) = (api.backend.view(), Arc::clone(&put.name));
     let context = api.change_context_for(origin, reader.caller.role);

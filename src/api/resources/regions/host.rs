@@ -140,6 +140,7 @@ fn origin(parts: &Parts, cluster: &str) -> Origin {
         request_id: parts.extensions.get().map(|RequestId(id)| Arc::clone(id)).unwrap_or_default(),
         idempotency: None,
         team: None,
+        trace: None,
     }
 }
 

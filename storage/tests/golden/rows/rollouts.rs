@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
-use ampora_raft::ids::{ReleaseId, RolloutId};
+use ampora_raft::ids::{ReleaseId, RolloutId, TraceContext};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::Rendered;
 use ampora_raft::records::*;
@@ -218,6 +218,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         stages: if n == 0 { stages() } else { Vec::new() },
         settled_at: Some(FleetTime::from_ms(13)),
         progress: progress(obstacles.get(n).copied()),
+        trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
     })
 }
 

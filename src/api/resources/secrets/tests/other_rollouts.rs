@@ -108,7 +108,7 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
         let start = PutGroup { name: "prod".into(), assign, start, ..PutGroup::default() };
         let mut request = RequestedChange::from(Edit::PutGroup(start));
         request.change.cluster = cluster.map(Into::into);
-        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None };
+        let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
         app.api.change_context_for(origin, Role::Operator).plan(&app.memory.view(), request).await.map(drop)
     };
     plan("secret.key", Some("us")).await.unwrap();
