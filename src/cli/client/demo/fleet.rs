@@ -6,12 +6,12 @@
 use std::io;
 use std::time::Duration;
 
-use ampora_rest::agents::AgentListQuery;
+use ampora_rest::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
-use ampora_rest::rollouts::{LIST_ROLLOUTS, START_ROLLOUT};
+use ampora_rest::rollouts::START_ROLLOUT;
 use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
 
 use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES};
@@ -35,16 +35,11 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     }
     let agents = start_agents(endpoint).await.map_err(CliError::Simulate)?;
     let total = GROUPS.iter().map(Group::size).sum();
-    wait_for_agents(client, total, None).await?;
+    wait_for_agents(client, total, None, |_| true).await?;
     for group in &GROUPS {
         assign(client, group, Pace::AllAtOnce).await?;
     }
-    // A rollout that has not yet counted all confirmations would end as replaced, not as succeeded.
-    wait_until(async || {
-        let rollouts = client.list(LIST_ROLLOUTS.call(), None).await?.body.items;
-        Ok(rollouts.iter().map(|rollout| rollout.counts.confirmed as usize).sum::<usize>() >= total)
-    })
-    .await?;
+    wait_for_agents(client, total, None, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
 
     let shorter = format!("15s # {BAD_MARKER}: agents in ap-south never confirm this");
     edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", &shorter).await?;
@@ -67,7 +62,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
 pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), CliError> {
     tokio::time::sleep(delay.max(EXPORT_INTERVAL)).await;
     let filter = format!("group={}, flow=flowing", PAYMENTS.name);
-    wait_for_agents(client, PAYMENTS.size(), Some(filter)).await?;
+    wait_for_agents(client, PAYMENTS.size(), Some(filter), |_| true).await?;
     edit(client, &PAYMENTS, "Keep audit logs in the EU", "audit.example.com", "audit.eu.invalid").await?;
     let canary = NewStage { percent: Some(20), soak_seconds: Some(600), ..stage("canary") };
     start_rollout(client, &PAYMENTS, vec![canary], OnGate::Pause).await
@@ -165,15 +160,17 @@ async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliErr
     Ok(())
 }
 
-/// Waits until `count` agents match a filter.
-async fn wait_for_agents(client: &Client, count: usize, filter: Option<String>) -> Result<(), CliError> {
+/// Waits until `count` agents match a filter and meet a condition.
+async fn wait_for_agents(
+    client: &Client,
+    count: usize,
+    filter: Option<String>,
+    is_ready: fn(&Agent) -> bool,
+) -> Result<(), CliError> {
     let query = AgentListQuery { filter, ..AgentListQuery::default() };
-    wait_until(async || Ok(client.list(list_agents(&query), None).await?.body.items.len() >= count)).await
-}
-
-async fn wait_until(is_ready: impl AsyncFn() -> Result<bool, CliError>) -> Result<(), CliError> {
     for _ in 0..POLLS_MAX {
-        if is_ready().await? {
+        let list = client.list(list_agents(&query), None).await?.body;
+        if list.items.iter().filter(|agent| is_ready(agent)).count() >= count {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
