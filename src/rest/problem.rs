@@ -178,12 +178,12 @@ codes! {
     PayloadTooLarge = "payload_too_large", PAYLOAD_TOO_LARGE, false, "the body is too large";
     /// The peer listener cannot be opened, or has no address to advertise to other nodes.
     PeerListenerClosed = "peer_listener_closed", CONFLICT, false, "other nodes cannot reach this one";
-    /// Only a person can approve. The caller is a CI job, or has a token without an owner.
-    PersonRequired = "person_required", FORBIDDEN, false, "only a person can approve";
     /// No member of the other cluster is reachable.
     PeerUnreachable = "peer_unreachable", BAD_GATEWAY, true, "the other cluster cannot be reached";
     /// No person has this ID.
     PersonNotFound = "person_not_found", NOT_FOUND, false, "no such person";
+    /// Only a person can approve. The caller is a CI job, or has a token without an owner.
+    PersonRequired = "person_required", FORBIDDEN, false, "only a person can approve";
     /// The resource changed since it was read.
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.

@@ -3,6 +3,7 @@
 use super::invited::scheduled_by_us;
 use super::*;
 use crate::fleet::limits::{OPEN_REQUESTS_MAX, REQUEST_OPEN_MS};
+use crate::fleet::tests::notifications::first_keyring;
 use crate::fleet::tests::restore::restored;
 use crate::ids::ChangeRequestId;
 use crate::outcome::ApprovalRejection;
@@ -67,6 +68,7 @@ fn a_request_takes_effect_once_and_not_by_its_author() {
 fn an_approval_is_announced_before_its_rollout() {
     let mut log = Log::settled().protecting(Approval::Always);
     let id = log.request(Edit::PutGroup(start(2, None))).unwrap();
+    log.outcome(first_keyring()).check().unwrap();
     log.subscribe("chat", "change_request.applied,rollout.started", None);
     assert_eq!(log.approve(id, "jonas"), Ok(Ending::Applied));
     assert_eq!(log.backlog("chat"), ["change_request.applied", "rollout.started"]);

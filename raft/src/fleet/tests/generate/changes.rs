@@ -1,4 +1,6 @@
 //! Generates changes of groups, and steps of rollouts.
+//!
+//! The large strategies are boxed, because their nested values would overflow the stack of a test.
 
 use super::*;
 use crate::fleet::tests::changes::canary_plan;
@@ -32,15 +34,15 @@ fn source() -> impl Strategy<Value = Source> {
 }
 
 fn part() -> impl Strategy<Value = Part> {
-    (name(), 1..4_u32, source(), option::of(any_selector()), any::<bool>()).prop_map(
-        |(configuration, version, source, selector, overrides)| Part {
+    (name(), 1..4_u32, source(), option::of(any_selector()), any::<bool>())
+        .prop_map(|(configuration, version, source, selector, overrides)| Part {
             configuration,
             version,
             source,
             selector,
             overrides,
-        },
-    )
+        })
+        .boxed()
 }
 
 fn temporary_part() -> impl Strategy<Value = Arc<TemporaryPart>> {
@@ -57,6 +59,7 @@ fn assign() -> impl Strategy<Value = Assign> {
         5 => (name(), option::of(1..4_u32), option::weighted(0.4, rendered))
             .prop_map(|(configuration, version, rendered)| Assign::Version { configuration, version, rendered }),
     ]
+    .boxed()
 }
 
 fn plan() -> impl Strategy<Value = Option<Arc<StagedPlan>>> {
@@ -74,25 +77,27 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
     let start = option::weighted(0.2, plan().prop_map(|plan| Start { plan }));
     let members = (option::weighted(0.8, any_selector()), option::of(any::<i32>()));
     let files = (assign(), option::weighted(0.3, vec(temporary_part(), 0..3)));
-    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start).prop_map(
-        |(name, revision, (selector, priority), pace, plan, variables, (assign, temporary), start)| PutGroup {
-            name,
-            revision,
-            selector,
-            priority,
-            pace,
-            plan,
-            variables,
-            assign,
-            start,
-            telemetry: priority.map(|priority| priority % 2 != 0),
-            addresses: None,
-            temporary,
-            team: None,
-            teams: None,
-            approval: None,
-        },
-    )
+    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start)
+        .prop_map(|(name, revision, (selector, priority), pace, plan, variables, (assign, temporary), start)| {
+            PutGroup {
+                name,
+                revision,
+                selector,
+                priority,
+                pace,
+                plan,
+                variables,
+                assign,
+                start,
+                telemetry: priority.map(|priority| priority % 2 != 0),
+                addresses: None,
+                temporary,
+                team: None,
+                teams: None,
+                approval: None,
+            }
+        })
+        .boxed()
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
@@ -112,7 +117,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
         2 => arrival.prop_map(Edit::Arrive),
-    ]
+    ].boxed()
 }
 
 /// Generates changes, their staged parts, and deletions of configurations.
@@ -131,6 +136,7 @@ pub(in crate::fleet::tests) fn changes() -> impl Strategy<Value = Proposal> {
         1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),
         1 => text().prop_map(|name| DeleteConfiguration { name }.into()),
     ]
+    .boxed()
 }
 
 /// Generates changes that set a group's approval, also as an emergency, and requests of changes with their answers.
@@ -156,6 +162,7 @@ pub(in crate::fleet::tests) fn approvals() -> impl Strategy<Value = Proposal> {
         3 => (number().prop_map(ChangeRequestId), answer, text())
             .prop_map(|(id, answer, comment)| DecideRequest { id, answer, comment }.into()),
     ]
+    .boxed()
 }
 
 /// Generates reports of the agents 0 to 2: offers, their results, health and labels.
@@ -164,7 +171,7 @@ pub(in crate::fleet::tests) fn reports() -> impl Strategy<Value = Proposal> {
         let description = update.description.filter(|_| !keeps_labels);
         report(n, AgentUpdate { description, capabilities: None, components_hash: None, packages: None, ..update })
     });
-    vec(one, 1..4).prop_map(|ops| batch(NODE, Epoch(1), 0, ops))
+    vec(one, 1..4).prop_map(|ops| batch(NODE, Epoch(1), 0, ops)).boxed()
 }
 
 /// Generates the proposals with which nodes drive rollouts and temporary parts.
@@ -196,4 +203,5 @@ pub(in crate::fleet::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
             PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } }.into()
         }),
     ]
+    .boxed()
 }

@@ -65,11 +65,10 @@ function Row({ secret, showsTeam, open, onEdit, onDelete }: RowProps) {
       <td>
         <UsedBy users={users} newest={version} />
         {rollouts.map((rollout) => (
-          <p key={rollout.id} className="quiet">
+          <p key={rollout.id}>
             <Link className="link" to="/rollouts/$id" params={{ id: rollout.id }}>
-              Rollout to {rollout.group}
+              Rollout to {rollout.group}: {rolloutView(rollout).label.toLowerCase()}, {progressText(rollout.counts)}
             </Link>
-            : {rolloutView(rollout).label.toLowerCase()}, {progressText(rollout.counts)}
           </p>
         ))}
       </td>
