@@ -97,6 +97,7 @@ impl TlsServer {
 
     /// Polls on a new connection, with a token, and with a client certificate and its key in PEM. Fails with the status
     /// of a refusal.
+    #[expect(clippy::unwrap_in_result, reason = "an error is a refusal, not a failure of the test")]
     pub(crate) fn poll_as(
         &self,
         token: Option<&str>,

@@ -159,15 +159,15 @@ fn offered(server: &Server) -> (Agent<'_>, Bytes) {
     (agent, hash)
 }
 
-fn status(hash: &[u8], status: ConnectionSettingsStatuses) -> Option<ConnectionSettingsStatus> {
+fn status(hash: &[u8], status: ConnectionSettingsStatuses) -> ConnectionSettingsStatus {
     let last_connection_settings_hash = Bytes::copy_from_slice(hash);
-    Some(ConnectionSettingsStatus { last_connection_settings_hash, status: status.into(), ..Default::default() })
+    ConnectionSettingsStatus { last_connection_settings_hash, status: status.into(), ..Default::default() }
 }
 
 /// Reports the status of settings, and returns the settings in the reply.
 fn report(agent: &mut Agent<'_>, hash: &[u8], outcome: ConnectionSettingsStatuses) -> Option<ConnectionSettingsOffers> {
     agent
-        .send_part(|message| message.connection_settings_status = status(hash, outcome))
+        .send_part(|message| message.connection_settings_status = Some(status(hash, outcome)))
         .connection_settings
         .map(|it| *it)
 }
@@ -206,7 +206,7 @@ fn c_152_a_failed_hash_is_not_repeated() {
     assert_eq!(report(&mut agent, &hash, ConnectionSettingsStatuses::Failed), None);
     // Without the status, an agent that has restarted would get the offer again.
     agent.sequence = 0;
-    let failed = status(&hash, ConnectionSettingsStatuses::Failed);
+    let failed = Some(status(&hash, ConnectionSettingsStatuses::Failed));
     let mut replies = vec![agent.hello_with(|message| message.connection_settings_status.clone_from(&failed))];
     replies.extend(agent.send_heartbeats(3));
     assert!(replies.iter().all(|reply| reply.connection_settings.is_none()), "{replies:?}");
