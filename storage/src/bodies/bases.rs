@@ -1,4 +1,4 @@
-//! Keeps similar bodies in memory as one shared *base* and a small [patch](super::patch) each.
+//! Keeps similar bodies in memory as one shared *base* and a small [patch] each.
 
 use std::hash::Hash;
 use std::sync::Arc;

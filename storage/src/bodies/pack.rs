@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A record is a whole body, unless the highest bit of its length is set. It then consists of the offset and the length
-//! of a whole body in the same pack, followed by a [patch](super::patch) against that body.
+//! of a whole body in the same pack, followed by a [patch] against that body.
 //!
 //! Startup reads only the index files. A crash can leave either file shorter than the other, so a reader must compare
 //! each body with its hash.
