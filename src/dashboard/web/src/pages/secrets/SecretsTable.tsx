@@ -65,10 +65,11 @@ function Row({ secret, showsTeam, open, onEdit, onDelete }: RowProps) {
       <td>
         <UsedBy users={users} newest={version} />
         {rollouts.map((rollout) => (
-          <p key={rollout.id}>
+          <p key={rollout.id} className="quiet">
             <Link className="link" to="/rollouts/$id" params={{ id: rollout.id }}>
-              Rollout to {rollout.group}: {rolloutView(rollout).label.toLowerCase()}, {progressText(rollout.counts)}
+              Rollout to {rollout.group}
             </Link>
+            : {rolloutView(rollout).label.toLowerCase()}, {progressText(rollout.counts)}
           </p>
         ))}
       </td>
