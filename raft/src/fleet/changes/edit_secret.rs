@@ -83,12 +83,7 @@ impl Fleet {
         let owner = self.owner_of_new(cx, team)?;
         let team = owner.as_ref();
         let secret = self.secret(team, name).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(name)))?;
-        let returning = self.open_rollouts().find(|open| {
-            let ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id)).map(|it| &it.reference);
-            ways_back.chain(&open.from).any(|release| release.team == owner && release.uses_secret(name))
-        });
-        let user = self.groups_using(team, name).map(|group| &group.name).next();
-        if let Some(group) = user.or(returning.map(|open| &open.group)) {
+        if let Some((group, _)) = self.releases_using(team, name).next() {
             return Err(Rejection::SecretInUse { secret: Arc::clone(name), group: Arc::clone(group) });
         }
         let before = self.secret_value(secret.value).map_or(Json::Null, |value| describe(value, 0));

@@ -4,7 +4,7 @@ pub(super) mod key;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
@@ -14,7 +14,7 @@ use ampora_changes::{ChangeContext, Planned, RequestedChange};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Rejection;
 use ampora_raft::proposal::Edit;
-use ampora_raft::records::{Group, ReleaseRef, Secret};
+use ampora_raft::records::Secret;
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::paging::PageQuery;
 use ampora_rest::secrets::{
@@ -157,12 +157,14 @@ fn find(fleet: &Fleet, team: Option<&Arc<str>>, name: &str) -> Result<rest::Secr
 
 fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
     let current = fleet.secret_value(secret.value);
-    let user = |group: &Arc<Group>| {
-        let releases = fleet.target_release(group).into_iter().chain(&group.settled);
-        let values = releases.flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for (group, release) in fleet.releases_using(secret.team.as_ref(), &secret.name) {
+        let is_offered = fleet.quarantine(group, release.id).is_none();
+        let values = release.secret_values().filter(|_| is_offered).filter_map(|id| fleet.secret_value(id));
         let versions = values.filter(|value| value.secret == secret.name).map(|value| value.version);
-        SecretUser { group: Arc::clone(&group.name), versions: Vec::from_iter(BTreeSet::from_iter(versions)) }
-    };
+        users.entry(Arc::clone(group)).or_default().extend(versions);
+    }
+    let user = |(group, versions)| SecretUser { group, versions: Vec::from_iter(versions) };
     rest::Secret {
         name: Arc::clone(&secret.name),
         version: current.map_or(0, |value| value.version),
@@ -171,7 +173,7 @@ fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
         created_at: rfc3339(secret.created_at),
         changed_at: rfc3339(secret.changed_at),
         changed_by: Arc::clone(&secret.changed_by),
-        used_by: fleet.groups_using(secret.team.as_ref(), &secret.name).map(user).collect(),
+        used_by: users.into_iter().map(user).collect(),
         team: secret.team.clone(),
         dry_run: None,
         effect: None,

@@ -126,6 +126,21 @@ async fn a_new_value_that_fails_on_the_canary_reaches_no_other_agent() {
 }
 
 #[tokio::test]
+async fn a_deleted_group_is_listed_as_long_as_its_agents_return_to_the_secret() {
+    let (app, _) = app().await;
+    let canary = app.add_agent(2, &[("env", "prod"), ("ring", "canary")]);
+    app.answer_offers(&[canary], ConfigStatus::Applied, "");
+    let plan = json!({"plan": {"stages": [{"selector": "ring=canary"}, {"percent": 100}]}});
+    app.write(Method::PUT, "/groups/prod").json(&plan).send().await.ok(200);
+    put(&app, "", json!({"value": "second value"})).await.ok(200);
+    app.plan_rollouts();
+    assert_eq!(app.write(Method::DELETE, "/groups/prod").send().await.status, 204);
+    app.write(Method::DELETE, "/secrets/key").send().await.problem(409, "secret_in_use");
+    let secret = app.get("/secrets/key").await.ok(200);
+    assert_eq!(secret["used_by"], json!([{"group": "prod", "versions": [1]}]));
+}
+
+#[tokio::test]
 async fn only_agents_whose_parts_use_the_secret_change() {
     let (app, _) = app().await;
     app.upload_version("vendor", EXPORTER).await;
