@@ -1,6 +1,7 @@
 //! Connects many agents to a new node (a *cold start*), and then assigns a configuration to all of them at once.
 //!
 //! For both phases, it reports the time, and the node's processor time, memory, disk space and dropped history events.
+//! It reads answers without their types, so that it can measure older builds too.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -10,12 +11,14 @@ use ampora_base::clock::SystemClock;
 use ampora_rest::groups::SHOW_GROUP;
 use ampora_rest::tokens::LIST_TOKENS;
 use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_test_kit::postgres::{self, Listen, Version};
 use ampora_test_kit::requests;
 use anyhow::ensure;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::cluster::WAIT;
+use super::failover::wait_for_export;
 use super::process::Server;
 
 /// Options of the measurement.
@@ -39,6 +42,9 @@ pub(crate) struct Assign {
     /// Size of the configuration in bytes
     #[arg(long, default_value_t = 4_000)]
     bytes: usize,
+    /// Export the history to a Postgres of its own, and report the size of the database
+    #[arg(long)]
+    postgres: bool,
 }
 
 const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
@@ -46,7 +52,11 @@ const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let program = self.program.clone().map_or_else(|| super::sibling_program("ampora"), Ok)?;
-        let server = Server::with_program(&program, tempfile::tempdir()?, None, &[]).await?;
+        let postgres = self.postgres.then(|| postgres::Server::start(Version::Distribution, Listen::Socket, &[]));
+        let database = postgres.as_ref().map(postgres::Server::database);
+        let database_url = database.as_ref().map(|database| database.url.as_str());
+        let setting = database_url.map(|url| format!("postgres.url={url}"));
+        let server = Server::with_program(&program, tempfile::tempdir()?, None, setting.as_deref().as_slice()).await?;
         let (empty_bytes, started_us) = (server.memory(), SystemClock.micros());
         let plan = SimulationPlan {
             urls: vec![server.agents.clone()],
@@ -68,10 +78,10 @@ impl Assign {
         fleet.run(None, &no_progress).await;
         let known_after = self.wait_until_known(&server, started_us).await?;
         tokio::time::sleep(Duration::from_secs(15)).await;
-        let cold_start = self.cost(&server, 0.0).await?;
+        let cold_start = self.cost(&server, database_url, 0.0).await?;
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
-        server.call(requests::create_version("load", &body)).await?;
+        server.call_untyped(requests::create_version("load", &body).request).await?;
         let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
         let mut slowest_probe = Duration::ZERO;
         let (answered_after, applied_after) = tokio::select! {
@@ -79,7 +89,7 @@ impl Assign {
             Err(error) = probe(&server, &mut slowest_probe) => return Err(error),
         };
         let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
-        let assignment = self.cost(&server, cpu_before).await?;
+        let assignment = self.cost(&server, database_url, cpu_before).await?;
         let summary = fleet.stop().await;
         ensure!(summary.offers_applied == u64::try_from(self.agents)?, "an agent was offered the configuration twice");
         Ok(json!({
@@ -100,13 +110,20 @@ impl Assign {
 
     /// Waits for the end of a phase that began at the processor time `cpu_before`. Returns the processor time of the
     /// phase, and the other costs since the start of the node.
-    async fn cost(&self, server: &Server, cpu_before: f64) -> anyhow::Result<Value> {
+    async fn cost(&self, server: &Server, database_url: Option<&str>, cpu_before: f64) -> anyhow::Result<Value> {
         server.wait_until_quiet().await?;
+        let mut postgres_bytes = None;
+        if let Some(url) = database_url {
+            wait_for_export(server).await?;
+            let size = postgres::sql_at(url, "SELECT pg_database_size(current_database())");
+            postgres_bytes = Some(size.trim().parse::<usize>()? / self.agents);
+        }
         Ok(json!({
             "processor_seconds": server.cpu_seconds()? - cpu_before,
             "memory_bytes": server.memory(),
             "peak_memory_bytes": server.peak_memory(),
             "disk_bytes_per_agent": server.disk()? / u64::try_from(self.agents)?,
+            "postgres_bytes_per_agent": postgres_bytes,
             "history_events_dropped": server.dropped_events().await?,
         }))
     }
@@ -123,10 +140,10 @@ impl Assign {
     async fn assign(&self, server: &Server) -> anyhow::Result<(Duration, Duration)> {
         let assign = requests::put_group("all", &requests::assigning_at_once("load", "*"));
         let began_us = SystemClock.micros();
-        server.call(assign).await?;
+        server.call_untyped(assign.request).await?;
         let answered_after = SystemClock.elapsed(began_us);
-        let check =
-            async || server.call(SHOW_GROUP.at(["all"])).await.is_ok_and(|group| group.confirmed == self.agents);
+        let show = async || server.call_untyped(SHOW_GROUP.at(["all"]).request).await;
+        let check = async || show().await.is_ok_and(|group| group["confirmed"] == self.agents);
         WAIT.until_async("all agents have applied the configuration", check).await?;
         Ok((answered_after, SystemClock.elapsed(began_us)))
     }
@@ -136,7 +153,7 @@ impl Assign {
 async fn probe(server: &Server, slowest: &mut Duration) -> anyhow::Result<Infallible> {
     loop {
         let began_us = SystemClock.micros();
-        server.call(LIST_TOKENS.call()).await?;
+        server.call_untyped(LIST_TOKENS.call().request).await?;
         *slowest = SystemClock.elapsed(began_us).max(*slowest);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

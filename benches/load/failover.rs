@@ -141,8 +141,7 @@ impl Run<'_> {
         self.end_phase("backup").await?;
 
         for node in self.cluster.nodes.values() {
-            let has_caught_up = async || node.metric(names::HISTORY_LAG).await.is_ok_and(|lag| lag < EXPORT_LAG_MAX);
-            LONG_WAIT.until_async("the export to Postgres", has_caught_up).await?;
+            wait_for_export(node).await?;
         }
         self.end_phase("export").await
     }
@@ -201,6 +200,12 @@ impl Run<'_> {
         self.phases.insert(name.to_owned(), phase);
         Ok(())
     }
+}
+
+/// Waits until a node has exported its history to Postgres.
+pub(super) async fn wait_for_export(node: &Server) -> anyhow::Result<()> {
+    let has_caught_up = async || node.metric(names::HISTORY_LAG).await.is_ok_and(|lag| lag < EXPORT_LAG_MAX);
+    Ok(LONG_WAIT.until_async("the export to Postgres", has_caught_up).await?)
 }
 
 /// Returns the number of log entries that nodes keep. It is so low that a new node needs a snapshot.
