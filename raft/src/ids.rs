@@ -65,9 +65,17 @@ pub struct ValueId(pub [u8; 16]);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub [u8; 16]);
 
-/// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body on its disk.
+/// The hash of a body, which is a large report of an agent. The node that owns the agent stores the body on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
+
+impl BodyHash {
+    /// Hashes a body with BLAKE3. On a processor without instructions for it, SHA-256 would take more than a quarter of
+    /// the time that a rollout to supervisors costs.
+    pub fn of(body: &[u8]) -> Self {
+        Self(blake3::hash(body).into())
+    }
+}
 
 /// Identifies a sampled span of a trace, so that spans on any node can name it as their parent.
 ///

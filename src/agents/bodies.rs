@@ -103,7 +103,7 @@ impl ReportedBodies {
     }
 
     /// Expresses an effective configuration against a similar one of the same scope, if there is one. `hash` must be
-    /// its [`Bodies::hash`].
+    /// its [`BodyHash::of`].
     pub fn compact(&self, scope: BodyScope, hash: BodyHash, body: Bytes) -> CompactBody {
         if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
             return body.into();
@@ -112,7 +112,7 @@ impl ReportedBodies {
         self.inner.bases.lock().compact(key, hash, &body)
     }
 
-    /// Stores a body under `hash`, which must be its [`Bodies::hash`]. Returns `false` if the agent exceeds its rate
+    /// Stores a body under `hash`, which must be its [`BodyHash::of`]. Returns `false` if the agent exceeds its rate
     /// limit.
     pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &CompactBody) -> bool {
         if reporter.is_new_agent {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
-        let hash = Bodies::hash(&body);
+        let hash = BodyHash::of(&body);
         bodies.put(agent, kind, hash, &body.into()).then_some(hash)
     }
 

@@ -15,7 +15,7 @@ use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
 };
-use ampora_storage::bodies::{Bodies, CompactBody};
+use ampora_storage::bodies::CompactBody;
 use ampora_time::WallTime;
 use ampora_view::redact;
 use bytes::Bytes;
@@ -103,7 +103,7 @@ impl LargeParts {
 impl Body {
     fn of(message: &impl Message) -> Self {
         let bytes = Bytes::from(message.encode_to_vec());
-        Self { hash: Bodies::hash(&bytes), content: bytes.into(), is_stored: false }
+        Self { hash: BodyHash::of(&bytes), content: bytes.into(), is_stored: false }
     }
 }
 

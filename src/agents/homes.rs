@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, AgentUpdate};
-use ampora_storage::bodies::Bodies;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -129,7 +128,7 @@ async fn fetch_from(server: &AgentServer, node: NodeId, hash: BodyHash) -> io::R
     let fetched = remote_nodes.body(node, hash, FETCH_TIMEOUT).await;
     let body = fetched
         .inspect_err(|error| tracing::debug!(peer.id = node.0, %error, "could not fetch a body from another node"))?;
-    Ok(body.filter(|body| Bodies::hash(body) == hash))
+    Ok(body.filter(|body| BodyHash::of(body) == hash))
 }
 
 #[cfg(test)]

@@ -405,13 +405,13 @@ impl TestApp {
                 body: Bytes::from((*body).to_owned()),
             })
             .collect();
-        let hash = BodyHash(Sha256::digest(format!("{files:?}")).into());
+        let hash = BodyHash::of(format!("{files:?}").as_bytes());
         self.memory.state.lock().files.insert(hash, files);
         hash
     }
 
     pub(crate) fn store_json(&self, value: Value) -> BodyHash {
-        let hash = BodyHash(Sha256::digest(value.to_string()).into());
+        let hash = BodyHash::of(value.to_string().as_bytes());
         self.memory.state.lock().json.insert(hash, value);
         hash
     }

@@ -238,7 +238,7 @@ impl ConfigJson {
 
 #[cfg(test)]
 mod tests {
-    use ampora_storage::bodies::{Bases, Bodies};
+    use ampora_storage::bodies::Bases;
     use bytes::Bytes;
     use prost::Message;
 
@@ -250,7 +250,7 @@ mod tests {
         let file = wire::AgentConfigFile { body: text.into(), ..Default::default() };
         let config_map = Some(wire::AgentConfigMap { config_map: [("a.yaml".to_owned(), file)].into() });
         let bytes = Bytes::from(wire::EffectiveConfig { config_map }.encode_to_vec());
-        let hash = Bodies::hash(&bytes);
+        let hash = BodyHash::of(&bytes);
         let body = bases.compact((), hash, &bytes);
         let base_hash = body.base().map(|base| base.hash);
         [ReportedConfig { hash, base_hash, body }, ReportedConfig { hash, base_hash: None, body: bytes.into() }]

@@ -30,7 +30,7 @@ pub struct AgentRecord {
     pub config: ConfigState,
     /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 8 KiB.
     pub course: Arc<Course>,
-    /// SHA-256 of the reported effective configuration.
+    /// The hash of the reported effective configuration.
     pub effective: Option<BodyHash>,
     /// The agent's own hash of its components: opaque, at most 64 bytes.
     pub components_hash: Option<Box<[u8]>>,

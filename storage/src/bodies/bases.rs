@@ -147,11 +147,10 @@ impl<K: Hash + Eq> Bases<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bodies::Bodies;
 
     fn compact(bases: &mut Bases<usize>, key: usize, text: String) -> CompactBody {
         let body = Bytes::from(text);
-        let compact = bases.compact(key, Bodies::hash(&body), &body);
+        let compact = bases.compact(key, BodyHash::of(&body), &body);
         assert_eq!(compact.to_bytes(), body);
         compact
     }

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use ampora_raft::ids::BodyHash;
 
-use super::{Bodies, BodySweep, create_private_dir, log_damage, remove_file};
+use super::{BodySweep, create_private_dir, log_damage, remove_file};
 
 /// The bodies that are stored as files. A body with the hexadecimal hash `abcdef…` has the path `ab/cdef…`.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl BodyFiles {
     /// Returns a body, or `None` if the file is missing or damaged.
     pub(super) fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
         match std::fs::read(self.path(hash)) {
-            Ok(body) if Bodies::hash(&body) == hash => Ok(Some(body)),
+            Ok(body) if BodyHash::of(&body) == hash => Ok(Some(body)),
             Ok(_damaged) => {
                 log_damage(hash);
                 self.remove(hash).map(|()| None)

@@ -1,4 +1,4 @@
-//! Stores the large reports of agents, called *bodies*, under their SHA-256.
+//! Stores the large reports of agents, called *bodies*, under their hash.
 //!
 //! Small bodies share *packs*, and so do bodies that differ from each other in a few lines. Any other body is a file of
 //! its own. Writes are not flushed and a damaged body is treated as missing, because the agent can report it again.
@@ -16,7 +16,6 @@ use std::time::SystemTime;
 
 use ampora_raft::ids::BodyHash;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 
 pub use self::bases::{BASE_BYTES_MAX, BASE_BYTES_MIN, Base, Bases, CompactBody};
 use self::files::BodyFiles;
@@ -61,11 +60,6 @@ impl Bodies {
             files: Arc::new(BodyFiles::open(dir)?),
             packs: Arc::new(Mutex::new(Packs::open(dir)?)),
         })
-    }
-
-    /// Returns the hash that names a body.
-    pub fn hash(body: &[u8]) -> BodyHash {
-        BodyHash(Sha256::digest(body).into())
     }
 
     /// Returns the directory that holds the bodies.

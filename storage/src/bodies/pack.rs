@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 00000007.pack     the records, one after the other
-//! 00000007.index    for each record: [SHA-256][offset u32][length u32], big-endian
+//! 00000007.index    for each record: [hash][offset u32][length u32], big-endian
 //! ```
 //!
 //! A record is a whole body, unless the highest bit of its length is set. It then consists of the offset and the length

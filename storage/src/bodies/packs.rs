@@ -16,7 +16,7 @@ use ampora_raft::ids::BodyHash;
 use bytes::Bytes;
 
 use super::pack::{self, Family, Location, PackNumber, PackWriter};
-use super::{BASE_BYTES_MIN, Bodies, BodySweep, log_damage};
+use super::{BASE_BYTES_MIN, BodySweep, log_damage};
 
 /// The size at which a pack is full. It bounds the time that rewriting one pack takes.
 pub(super) const PACK_BYTES: u64 = 4 * 1024 * 1024;
@@ -103,7 +103,7 @@ impl Packs {
         };
         let file = pack::open_bodies(&self.dir, location.pack)?;
         let body = file.map_or(Ok(None), |file| location.read(&file))?;
-        let body = body.map(|(body, _)| body).filter(|body| Bodies::hash(body) == hash);
+        let body = body.map(|(body, _)| body).filter(|body| BodyHash::of(body) == hash);
         if body.is_none() {
             // The base may be damaged, so the body must not be stored against it again.
             self.writer.iter_mut().for_each(PackWriter::forget_bases);

@@ -28,7 +28,7 @@ fn body(number: u32, size: usize) -> Vec<u8> {
 
 /// Stores a body. Returns its hash, and whether it is new.
 fn store(bodies: &Bodies, body: &[u8]) -> (BodyHash, bool) {
-    let hash = Bodies::hash(body);
+    let hash = BodyHash::of(body);
     (hash, bodies.put_as(hash, &Bytes::copy_from_slice(body).into()).unwrap())
 }
 
@@ -98,7 +98,7 @@ fn a_damaged_body_is_missing_until_it_is_stored_again() {
 /// Stores the configuration of a host. It is large, and differs from those of other hosts in one line.
 fn put_similar(bodies: &Bodies, bases: &mut Bases<()>, host: u32) -> BodyHash {
     let body = Bytes::from(format!("host: <{host}>\n{}", "same: value\n".repeat(2_000)));
-    let hash = Bodies::hash(&body);
+    let hash = BodyHash::of(&body);
     bodies.put_as(hash, &bases.compact((), hash, &body)).unwrap();
     hash
 }
@@ -256,7 +256,7 @@ proptest! {
                     referenced.extend(numbers.map(|number| put(&bodies, number, PACKED_BYTES_MAX)));
                 }
                 Step::Remove(numbers) => {
-                    for hash in numbers.map(|number| Bodies::hash(&body(number, PACKED_BYTES_MAX))) {
+                    for hash in numbers.map(|number| BodyHash::of(&body(number, PACKED_BYTES_MAX))) {
                         bodies.remove(hash).unwrap();
                         referenced.remove(&hash);
                     }

@@ -1,23 +1,14 @@
 //! Determines the configuration that an agent should run.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::fleet::Fleet;
 use crate::ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 use crate::mutants::{self, Mutant};
 use crate::records::{Admission, AgentKind, AgentRecord, Failure, Group, ReleaseRef, Rollout, RolloutState, Trial};
 
-/// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
-const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
-    BodyHash([
-        0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24, 0x27, 0xae,
-        0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
-    ]),
-    BodyHash([
-        0x10, 0x2b, 0x51, 0xb9, 0x76, 0x5a, 0x56, 0xa3, 0xe8, 0x99, 0xf7, 0xcf, 0x0e, 0xe3, 0x8e, 0x52, 0x51, 0xf9,
-        0xc5, 0x03, 0xb3, 0x57, 0xb3, 0x30, 0xa4, 0x91, 0x83, 0xeb, 0x7b, 0x15, 0x56, 0x04,
-    ]),
-];
+/// The hashes of effective configurations without files: an empty message, and a message with an empty map.
+static EMPTY_CONFIG_HASHES: LazyLock<[BodyHash; 2]> = LazyLock::new(|| [BodyHash::of(&[]), BodyHash::of(&[10, 0])]);
 
 /// The group of an agent, and the release that it should run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

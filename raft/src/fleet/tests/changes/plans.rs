@@ -1,7 +1,5 @@
 //! Tests which plan a rollout gets, and which changes end a plan.
 
-use sha2::{Digest as _, Sha256};
-
 use super::*;
 use crate::ids::BodyHash;
 
@@ -127,10 +125,7 @@ fn agents_without_a_configuration_get_the_first_release_immediately() {
     }
     // The bodies of agents 1 and 4 encode an effective configuration without files.
     for (n, body) in [(2, vec![1]), (1, vec![]), (4, vec![10, 0])] {
-        log.update(
-            n,
-            AgentUpdate { effective: Some(BodyHash(Sha256::digest(&body).into())), ..AgentUpdate::default() },
-        );
+        log.update(n, AgentUpdate { effective: Some(BodyHash::of(&body)), ..AgentUpdate::default() });
     }
     log.report_status(3, 9, ConfigStatus::Applied);
     for n in 1..=2 {
