@@ -37,7 +37,7 @@ pub(crate) enum Standing {
     Guest,
     /// It can give no evidence: it has been unhealthy since before the offer, or it failed before the last resume.
     Excused,
-    /// It was sent the release, and has left cleanly, or works but has left the group.
+    /// It was sent the release, and has left cleanly or was locked out, or works but has left the group.
     Left,
     /// It has not been sent the release, and cannot be reached.
     Absent,
@@ -83,7 +83,7 @@ impl Standing {
         match (&trial.failure, released) {
             (Some(failure), _) if failure.at < rollout.counted_since => (Excused, None),
             (Some(failure), _) => (if failure.gate == Gate::Unhealthy { Unhealthy } else { Failed }, None),
-            (None, Some(_)) if reason == ReleaseReason::Goodbye => (Left, None),
+            (None, Some(_)) if reason == ReleaseReason::Goodbye || fleet.is_locked_out(agent.uid) => (Left, None),
             (None, Some(released)) if released.at < rollout.counted_since => (Left, None),
             (None, Some(released)) if reason == ReleaseReason::Lost => {
                 until(released.at + rules.unhealthy_limit_ms(), Missing, Lost)

@@ -1,6 +1,6 @@
 //! A stage passes only on evidence.
 
-use ampora_raft::proposal::PutRolloutRules;
+use ampora_raft::proposal::{PutRolloutRules, RevokeAgents};
 use ampora_raft::records::RolloutRules;
 
 use super::*;
@@ -187,6 +187,20 @@ fn other_members_replace_canaries_that_left_cleanly() {
     world.edit(put("prod").version(2).start(plan([percent(20, 60), percent(100, 0)])));
     world.run(10);
     world.disconnect(world.runners(2), ReleaseReason::Goodbye);
+    world.run(10);
+    assert_eq!((world.running(2), world.running(1)), (2, 6));
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn other_members_replace_canaries_that_were_revoked() {
+    let mut world = prod(0, 10);
+    world.edit(put("prod").version(2).start(plan([percent(20, 60), percent(100, 0)])));
+    world.run(10);
+    let revoked = world.runners(2);
+    let agents = revoked.iter().map(|index| world.agents[*index].uid).collect();
+    world.commit(RevokeAgents { agents }).check().unwrap();
+    world.disconnect(revoked, ReleaseReason::Lost);
     world.run(10);
     assert_eq!((world.running(2), world.running(1)), (2, 6));
     assert_succeeds(&mut world);

@@ -60,6 +60,11 @@ impl Fleet {
         }
     }
 
+    /// Returns `true` if an agent was revoked, or its credential has ended, so that it cannot connect.
+    pub fn is_locked_out(&self, agent: InstanceUid) -> bool {
+        self.credential(agent).is_some_and(|credential| credential.revoked_at.is_some() || !self.is_backed(credential))
+    }
+
     /// Returns `true` unless a credential has ended with its rule or its team. A later one of the same name is another.
     pub fn is_backed(&self, credential: &Credential) -> bool {
         let has_source = match &credential.source {
