@@ -74,6 +74,7 @@ impl<'a> Comparison<'a> {
         let notes = groups.flat_map(|group| [self.quarantine_note(group), self.variables_note(context, group)]);
         let notes =
             notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
+        let notes = notes.chain([way_back_note(impact.without_way_back), backup_note(impact.ahead_of_backup)]);
         Effect {
             changed: impact.changed,
             at_once: impact.at_once,
@@ -82,7 +83,7 @@ impl<'a> Comparison<'a> {
             moved,
             starts: self.started.iter().map(|rollout| started(rollout, wall_time)).collect(),
             ends: self.ended.iter().map(|rollout| ended(rollout)).collect(),
-            notes: notes.chain([way_back_note(impact.without_way_back)]).flatten().collect(),
+            notes: notes.flatten().collect(),
             ..Effect::default()
         }
     }
@@ -130,6 +131,12 @@ fn way_back_note(agents: usize) -> Option<String> {
     (agents > 0).then(|| {
         format!("{agents} {subject} no way back: if the new version fails, {they_stay} on it until you assign another")
     })
+}
+
+/// Warns that agents lose what they were given after the backup, even if the change is only a new value of a secret.
+fn backup_note(agents: usize) -> Option<String> {
+    let subject = if agents == 1 { "agent" } else { "agents" };
+    (agents > 0).then(|| format!("the change replaces files that the backup does not know on {agents} {subject}"))
 }
 
 /// Tells what it means for collectors that a rollout switches telemetry.

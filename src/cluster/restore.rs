@@ -28,7 +28,7 @@ pub struct RestoreReport {
     pub node: NodeId,
     /// The secrets key of the backup, if it has one.
     pub secrets_key: Option<KeyId>,
-    /// The names of its secrets.
+    /// The names of its secrets, each with its team.
     pub secrets: Vec<Arc<str>>,
 }
 
@@ -92,7 +92,7 @@ fn find_secrets(mut file: &File) -> Result<(Option<KeyId>, Vec<Arc<str>>), Resto
             if let Row::Keyring(keyring) = row {
                 key = keyring.key;
             } else if let Row::Secret(secret) = row {
-                names.push(Arc::clone(&secret.name));
+                names.push(secret.display_name().into());
             }
         }
     }

@@ -122,6 +122,8 @@ pub struct Impact {
     pub unmanaged: usize,
     /// The number of changed agents that give up a configuration to which they could not return.
     pub without_way_back: usize,
+    /// The number of changed agents that give up files which a restored backup does not know.
+    pub ahead_of_backup: usize,
     /// The first of the connected agents that get another configuration.
     pub agents: Vec<InstanceUid>,
     /// The number of those agents in each group.
@@ -196,6 +198,7 @@ impl Impact {
         if is_changed && is_connected {
             self.changed += 1;
             self.without_way_back += usize::from(impact.lacks_way_back);
+            self.ahead_of_backup += usize::from(impact.release().is_some() && agent.course.has_unknown_files);
             self.at_once += usize::from(impact.at_once.is_some());
             self.agents.extend((self.agents.len() < LISTED_MAX).then_some(agent.uid));
             if let Some(group) = &impact.to_group {

@@ -34,6 +34,11 @@ impl Secret {
     pub fn key(team: Option<&Arc<str>>, name: &str) -> Arc<str> {
         team.map_or_else(|| name.into(), |team| format!("{name}+{team}").into())
     }
+
+    /// Returns the name for a message, with the team, because several teams may have that name.
+    pub fn display_name(&self) -> String {
+        self.team.as_ref().map_or_else(|| self.name.to_string(), |team| format!("{} (team {team})", self.name))
+    }
 }
 
 /// One value of a secret. It is kept while a release uses it, even if the secret has been deleted, because agents may

@@ -163,7 +163,7 @@ fn the_effect_counts_agents_that_have_been_away_since_a_restore() {
     world.disconnect([0], ReleaseReason::Lost);
     world.restore(&world.clone());
     let impact = world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
-    assert_eq!((impact.changed, impact.offline), (2, 1));
+    assert_eq!((impact.changed, impact.offline, impact.ahead_of_backup), (2, 1, 0));
 }
 
 #[test]
@@ -176,7 +176,8 @@ fn after_a_restore_agents_keep_a_newer_version_until_an_operator_starts_a_rollou
     world.join(1, Kind::Supervisor, "env=prod");
     world.run(600);
     assert_eq!((world.running(2), world.runners(1)), (8, vec![8]));
-    assert_eq!(world.edit(put("prod").version(1).start(None)).changed, 8);
+    let impact = world.edit(put("prod").version(1).start(None));
+    assert_eq!((impact.changed, impact.ahead_of_backup), (8, 8));
     world.run(1);
     assert_eq!(world.running(2), 7);
     world.finish();

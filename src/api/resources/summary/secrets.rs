@@ -20,12 +20,12 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
     if fleet.secrets(None).next().is_none() && fleet.notifications(None).next().is_none() {
         return Vec::new();
     } else if vault.missing_key(fleet).is_some() {
-        let urls = fleet.notifications(None).next().map(|_| "the URLs of notifications");
-        let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|it| &*it.name)));
+        let urls = fleet.notifications(None).next().map(|_| "the URLs of notifications".to_owned());
+        let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|it| it.display_name())));
         let text = format!("This node lacks the secrets key, and cannot read {unreadable}");
         return vec![error(ConcernCode::SecretsKeyMissing, text)];
     }
-    let lost = names(fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).map(|secret| &*secret.name));
+    let lost = names(fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).map(|secret| secret.display_name()));
     let lost =
         (!lost.is_empty()).then(|| error(ConcernCode::SecretsLost, format!("These secrets must be set again: {lost}")));
     let unexported = (vault.is_managed() && !keyring.is_exported && fleet.scope().is_none()).then(|| {
@@ -55,14 +55,14 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     } else {
         (ConcernSeverity::Warning, "a rollout reaches them")
     };
-    let secrets = names(secrets.into_iter().map(|(name, _)| name));
+    let secrets = names(secrets.into_iter().map(|(name, _)| name.to_owned()));
     let text = format!("Agents keep a revoked value of {secrets}");
     let message = Some(format!("New agents get nothing until {remedy}.").into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
     Some(Concern { severity, message, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
 }
 
-fn names<'a>(mut all: impl Iterator<Item = &'a str>) -> String {
+fn names(mut all: impl Iterator<Item = String>) -> String {
     let named = all.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     match all.count() {
         0 => named,

@@ -1,6 +1,7 @@
 //! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
 
-use ampora_raft::proposal::NoteLosses;
+use ampora_raft::ids::KeyId;
+use ampora_raft::proposal::{NoteLosses, PutKeyring};
 use ampora_raft::records::{GroupLoss, Role};
 use http::Method;
 use serde_json::{Value, json};
@@ -160,6 +161,17 @@ async fn the_notification_of_a_team_gets_only_its_events() {
         put(token, json!({"group": THEIRS, "team": OURS})).await.problem(404, "group_not_found");
         put(token, json!({"team": THEIRS})).await.problem(422, "validation_failed");
         assert_eq!(put(token, json!({"group": OURS, "team": OURS})).await.ok(200)["team"], OURS);
+    }
+}
+
+#[tokio::test]
+async fn the_summary_names_the_teams_of_secrets_that_cannot_be_read() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let keyring = app.memory.view().fleet.keyring().clone();
+    app.apply(PutKeyring { replaces: keyring.key, key: KeyId([9; 16]), data_keys: keyring.data_keys.clone() }.into());
+    let attention = read(&app, "admin", "/summary").await["attention"].to_string();
+    for team in [OURS, THEIRS] {
+        assert!(attention.contains(&format!("level (team {team})")), "{attention}");
     }
 }
 

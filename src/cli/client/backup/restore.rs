@@ -64,12 +64,14 @@ const RESTORED: Renderers<Restored> = Renderers {
              3. Start the node with the same options: ampora serve --data-dir {dir}\n\
              4. Check: ampora audit verify, ampora agents list. Restarts and messages that were queued have\n   \
                 failed (outcome_unknown): send them again if they are still needed.\n\
-             5. Tokens that were revoked after the backup work again: ampora tokens list\n\
+             5. Tokens and agents that were revoked after the backup work again, and agents are back in their teams of\n   \
+                that time. Repeat such changes first, and check the approval of groups: ampora tokens list\n\
              6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
              7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
                 rollout in their group: ampora rollouts start GROUP --config NAME@V\n\
              8. Secrets have the values of the backup, and agents get them even if they were revoked since. Store the\n   \
-                current values again before you start a rollout: ampora secrets put NAME --revoke-old\n{}",
+                current values again before you resume or start a rollout: ampora secrets put NAME --revoke-old\n   \
+                That is a rollout too, so held agents return to the versions of the backup.\n{}",
             secrets.unwrap_or_default(),
         )
     },
