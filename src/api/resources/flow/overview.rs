@@ -113,11 +113,14 @@ impl Overview {
         let names: BTreeSet<_> = self.census.groups.keys().chain(self.traffic.groups.keys()).collect();
         let groups = names.into_iter().filter(|name| &***name != NO_GROUP).map(|name| {
             let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
+            let agents = self.census.groups.get(name).copied().unwrap_or_default();
+            // A team does not see the group without a team that its agents are in.
+            let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |it| it.telemetry);
             GroupFlow {
                 name: Arc::clone(name),
-                telemetry: telemetry_name(fleet.group(name).is_some_and(|it| it.telemetry)),
+                telemetry: telemetry_name(has_telemetry),
                 tier: depths.get(name).copied().unwrap_or(0),
-                agents: self.census.groups.get(name).copied().unwrap_or_default(),
+                agents,
                 signals: values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal])),
                 region: None,
             }
@@ -207,4 +210,19 @@ impl Overview {
 
 fn queue_share(sum: &Sum) -> Option<f64> {
     (sum.agents > 0).then_some(sum.queue_share)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_agents_of_a_hidden_group_tell_whether_it_has_telemetry() {
+        let mut overview = Overview::default();
+        overview.census.add(Some(&"a".into()), Standing::Losing, 1);
+        overview.census.add(Some(&"b".into()), Standing::Off, 1);
+        let groups = overview.groups(&Fleet::default(), &Tiers::default());
+        let shown: Vec<_> = groups.into_iter().map(|group| group.telemetry).collect();
+        assert_eq!(shown, [true, false].map(telemetry_name));
+    }
 }
