@@ -11,7 +11,7 @@ use ampora_rest::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
-use ampora_rest::rollouts::START_ROLLOUT;
+use ampora_rest::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
 use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
 
 use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES};
@@ -27,6 +27,7 @@ const SWING: f64 = 0.08;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
+const ROLLOUT_POLLS_MAX: u32 = 50;
 
 /// Creates the configurations, agents and groups, and starts the first two rollouts. Returns the handles of the agents.
 pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<SimulatedFleet>, CliError> {
@@ -40,6 +41,9 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
         assign(client, group, Pace::AllAtOnce).await?;
     }
     wait_for_agents(client, total, None, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
+    for group in [&PROD_NODES, &PROD_GATEWAYS] {
+        wait_for_rollout(client, group).await?;
+    }
 
     let shorter = format!("15s # {BAD_MARKER}: agents in ap-south never confirm this");
     edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", &shorter).await?;
@@ -157,6 +161,21 @@ async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliErr
         ..PutGroup::default()
     };
     client.call(PUT_GROUP.at([group.name]).body(&request)).await?;
+    Ok(())
+}
+
+/// Waits until the first rollout of a group has counted all confirmations, so that the next one ends it as succeeded.
+///
+/// A rollout that takes too long ends as replaced, which is no reason to stop the demo.
+async fn wait_for_rollout(client: &Client, group: &Group) -> Result<(), CliError> {
+    let query = RolloutListQuery { group: Some(group.name.to_owned()), ..RolloutListQuery::default() };
+    for _ in 0..ROLLOUT_POLLS_MAX {
+        let list = client.list(LIST_ROLLOUTS.call().query(&query), None).await?.body;
+        if list.items.iter().any(|rollout| matches!(rollout.state, RolloutState::Soaking | RolloutState::Succeeded)) {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     Ok(())
 }
 
