@@ -186,7 +186,10 @@ fn first_error(composition: &Composition, judges_settings: bool) -> Option<Strin
     let mut findings = check_files(composition.template().files()).report.findings.into_iter();
     let is_wrong_setting = |finding: &Finding| judges_settings && SETTING_RULES.contains(&&*finding.rule);
     let error = findings.find(|finding| finding.severity == Severity::Error || is_wrong_setting(finding));
-    error.map(|it| format!("{} on {}", it.rule, composition.origin(&Place { file: it.file, line: it.line })))
+    error.map(|it| {
+        let origin = composition.origin(&Place { file: it.file, line: it.line });
+        format!("{} on {origin}, which `ampora check collector` explains", it.rule)
+    })
 }
 
 fn label_note(group: &str, key: &str, agents: usize) -> String {

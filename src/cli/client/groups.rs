@@ -389,7 +389,7 @@ fn recovery_hint(group: &Group) -> Option<String> {
     let can_revert = group.next.is_some() || group.previous.is_some();
     if is_quarantined(group) {
         Some(format!(
-            "assign a corrected version, abandon it with `ampora groups revert {name}`, or offer \
+            "assign a corrected version, give it up with `ampora groups revert {name}`, or offer \
              it again with `ampora groups lift {name}`"
         ))
     } else if can_revert && group.rollout.is_some() && group.failed > 0 {

@@ -27,10 +27,12 @@ impl Refusal {
                 Code::LacksCapability,
                 Code::LastAdminToken,
                 Code::LimitReached,
+                Code::NameTaken,
                 Code::NoChange,
                 Code::NotReported,
                 Code::NothingQuarantined,
                 Code::NothingToRevert,
+                Code::OwnChange,
                 Code::RolloutOpen,
                 Code::RolloutOver,
                 Code::RolloutPaused,
@@ -191,6 +193,10 @@ mod tests {
         }))
         .to_string();
         assert_eq!(text, "group g has no quarantine\ncode: nothing_quarantined (HTTP 409)");
+        for code in ["name_taken", "own_change"] {
+            let text = problem(json!({"title": "title", "detail": "detail", "code": code})).to_string();
+            assert!(text.starts_with("detail\n"), "{text}");
+        }
     }
 
     #[test]

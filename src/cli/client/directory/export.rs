@@ -27,6 +27,8 @@ use crate::client::output::{Renderers, print_note};
 use crate::client::text::counted;
 use crate::client::{CommandContext, args};
 
+const SECRET_ADVICE: &str = "before you commit it, use `ampora secrets put NAME` and ${ampora:secret.NAME} instead";
+
 /// Arguments of `export`.
 #[derive(Debug, clap::Args)]
 pub struct ExportArgs {
@@ -106,7 +108,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     for group in &groups {
         let path = export.add_group(group, &newest_versions)?;
         for name in secret_variables(context, group).await? {
-            warn(&path, &format!("the variable {name} seems to be a secret: use ${{env:NAME}} before you commit it"));
+            warn(&path, &format!("the variable {name} seems to be a secret: {SECRET_ADVICE}"));
         }
     }
     for (name, number) in
@@ -244,7 +246,7 @@ impl Export<'_> {
         for (path, bytes) in &self.desired {
             replace_file(path, bytes).map_err(write_error(path))?;
             if !redact::secrets(&String::from_utf8_lossy(bytes), Certainty::Likely).is_empty() {
-                warn(path, "seems to contain a secret: use ${env:NAME} before you commit it");
+                warn(path, &format!("seems to contain a secret: {SECRET_ADVICE}"));
             }
         }
         let text = |path: &PathBuf| path.display().to_string();
