@@ -36,5 +36,5 @@ it('a notification is created, tested, changed without its URL, and deleted', as
   expect(await defects(page)).toEqual([])
 
   await press(page, 'Delete chat', 'Delete notification')
-  await sees(page, 'Nobody gets a message')
+  await sees(page, 'A notification posts messages')
 })

@@ -2,6 +2,7 @@ import { useState } from 'react'
 import type { Effect } from '~/api/types'
 import { UnifiedDiff } from '~/diff/Diff'
 import { effectLines } from '~/domain/effect'
+import { Coded } from '~/ui/Coded'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './EffectView.module.css'
 
@@ -12,7 +13,9 @@ export const EffectView = ({ effect }: { effect: Effect }) => (
       {effectLines(effect).map(({ tone, text }) => (
         <li key={text}>
           <ToneIcon tone={tone} size={14} />
-          {text}
+          <span>
+            <Coded text={text} />
+          </span>
         </li>
       ))}
     </ul>

@@ -22,6 +22,11 @@ it('a normal change is one row', () => {
   expect(rows(status('applying'), status('applied'))).toEqual(['Applied edge@3'])
 })
 
+it('a change is one row if the collector reports its status after its start', () => {
+  const events = [status('applying'), started, health({ status: 'StatusOK' }), status('applied')]
+  expect(rows(...events)).toEqual(['Applied edge@3, restarted in 1 s'])
+})
+
 it('a version that is not known any more is named by its hash', () => {
   expect(rows({ ...status('applied'), version: undefined })).toEqual(['Applied configuration abc'])
 })

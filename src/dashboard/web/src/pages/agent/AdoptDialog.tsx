@@ -7,8 +7,10 @@ import { ApiError } from '~/api/client'
 import { createConfiguration } from '~/api/configurations'
 import { useRefresh } from '~/api/refresh'
 import type { Adoption, Agent } from '~/api/types'
+import { sentence } from '~/domain/format'
 import { TEAM_LABEL } from '~/domain/team'
 import { TeamField } from '~/session/TeamField'
+import { Coded } from '~/ui/Coded'
 import { CodeBlock } from '~/ui/Copy'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
@@ -70,7 +72,11 @@ export function AdoptDialog({ agent, onClose }: { agent: Agent; onClose: () => v
 }
 
 const sentences = (texts: string[]) =>
-  texts.map((text, index) => <p key={index}>{text.replace(/^./, (first) => first.toUpperCase())}.</p>)
+  texts.map((text, index) => (
+    <p key={index}>
+      <Coded text={sentence(text)} />
+    </p>
+  ))
 
 function Draft({ files, gaps, secrets, warnings }: Adoption) {
   return (

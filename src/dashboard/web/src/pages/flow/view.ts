@@ -5,9 +5,9 @@ const route = getRouteApi('/flow')
 
 export const RANGES = [
   { label: 'Now', since: undefined, period: 'last hour' },
-  { label: '1 h', since: '1h', period: 'last hour' },
-  { label: '24 h', since: '24h', period: 'last 24 hours' },
-  { label: '7 d', since: '7d', period: 'last 7 days' },
+  { label: '1\u00a0h', since: '1h', period: 'last hour' },
+  { label: '24\u00a0h', since: '24h', period: 'last 24 hours' },
+  { label: '7\u00a0d', since: '7d', period: 'last 7 days' },
 ] as const
 
 /** Reads and changes the signal, the range and the focus in the URL. */

@@ -74,7 +74,9 @@ export function Notifications() {
 function List({ rows }: { rows: ReactNode[] }) {
   if (!rows.length)
     return (
-      <p className={classes.none}>Nobody gets a message about rollouts, change requests, lost data or lost nodes.</p>
+      <p className={classes.none}>
+        None yet. A notification posts messages about rollouts, change requests, lost data and lost nodes.
+      </p>
     )
   return (
     <Table columns={['Name', 'Messages', 'Delivery']} hasActions>

@@ -24,7 +24,7 @@ export function People() {
           items.length ? (
             <List people={items} onRemove={setRemoving} />
           ) : (
-            <p className={classes.none}>Nobody has signed in at an identity provider.</p>
+            <p className={classes.none}>No person has signed in at an identity provider yet.</p>
           )
         }
       </Loaded>
