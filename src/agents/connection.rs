@@ -295,6 +295,7 @@ impl AgentConnection for AgentSocket {
         let started = SystemClock.micros();
         let is_new_agent = |uid| self.agents.get(uid).is_none();
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
+            let _waiting = self.server.admission.count_gateway(self.consumer());
             // Wait before decoding, because the decoded message is several times larger.
             self.admitted_messages = Box::pin(self.server.batches.wait_for_room()).await;
         }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
@@ -14,6 +15,15 @@ use super::agent::{Agent, ConnectionState, POLLS};
 
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
+
+/// The pause between two periodic scans for each agent that they visit. A visit takes about half a microsecond.
+const PAUSE_PER_AGENT: Duration = Duration::from_micros(30);
+
+/// Returns the pause after a periodic scan of `agents`: the `usual` one, or longer if the scans would otherwise take more
+/// than a few percent of a core.
+pub(super) fn pause_after_scan(usual: Duration, agents: usize) -> Duration {
+    usual.max(PAUSE_PER_AGENT.saturating_mul(u32::try_from(agents).unwrap_or(u32::MAX)))
+}
 
 type Shard = RwLock<HashMap<InstanceUid, Arc<Agent>>>;
 

@@ -22,7 +22,7 @@ use ampora_secrets::Vault;
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
-use super::admission::SocketLine;
+use super::admission::Admission;
 use super::agent::Agent;
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
@@ -140,7 +140,7 @@ pub struct AgentServer {
     /// Claims, releases and reports that wait to be proposed to the log.
     pub batches: Arc<Batcher>,
     /// New sockets that wait until the node can record their agents.
-    pub(crate) socket_line: SocketLine,
+    pub(crate) admission: Admission,
     /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
     /// Delivery outcomes that are not committed yet.
@@ -219,7 +219,7 @@ impl AgentServer {
             history: parts.history,
             tasks: Default::default(),
             registry: Default::default(),
-            socket_line: Default::default(),
+            admission: Default::default(),
             pending_marks: Default::default(),
             accepted: Default::default(),
             offers: Default::default(),

@@ -13,21 +13,27 @@ use ampora_raft::proposal::{NoteSilence, SilenceNote};
 use ampora_raft::records::Silence;
 use tokio_util::sync::CancellationToken;
 
-use super::registry::Presence;
+use super::registry::{Presence, pause_after_scan};
 use super::server::AgentServer;
 
 /// The interval between checks of the agents that are already recorded as silent.
-const TICK_MS: u64 = 250;
-/// The number of times that all agents are checked during one heartbeat window.
+const TICK: Duration = Duration::from_millis(250);
+/// The number of times that all agents are checked during one heartbeat window, unless they are very many.
 const SWEEPS_PER_WINDOW: u64 = 20;
 
 /// Checks for silent agents periodically until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let ticks_per_sweep = (server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW / TICK_MS).max(1);
+    let sweep_interval = Duration::from_millis(server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW);
     let work = async {
-        for tick in 0_u64.. {
-            tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
-            propose_changes(&server, tick.is_multiple_of(ticks_per_sweep)).await;
+        let (mut pause, mut until_sweep) = (TICK, Duration::ZERO);
+        loop {
+            tokio::time::sleep(pause).await;
+            until_sweep = until_sweep.saturating_sub(pause);
+            propose_changes(&server, until_sweep.is_zero()).await;
+            if until_sweep.is_zero() {
+                until_sweep = pause_after_scan(sweep_interval, server.registry.count());
+            }
+            pause = pause_after_scan(TICK, server.consensus.view().fleet.silences().count());
         }
     };
     stop.run_until_cancelled(work).await;

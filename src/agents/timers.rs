@@ -7,6 +7,7 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::{ConnectionState, POLLS};
+use super::registry::pause_after_scan;
 use super::server::AgentServer;
 use super::undescribed::UndescribedTracker;
 use super::{connection_settings, delivery, telemetry, transitions};
@@ -17,9 +18,12 @@ const TICK: Duration = Duration::from_millis(250);
 /// The maximum number of deferred full state requests processed per tick.
 const REQUESTS_PER_TICK_MAX: usize = 4_096;
 
-/// Ticks between checks for silent polling agents and stranded instructions. Both time out after tens of seconds or
-/// more.
-const TICKS_PER_SWEEP: u32 = 20;
+/// Ticks between two adjustments to the number of agents.
+const TICKS_PER_ADJUSTMENT: u32 = 20;
+
+/// The usual time between checks for silent polling agents and stranded instructions. Both time out after tens of
+/// seconds or more.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Ticks between checks for agents without a description, and for log streams that have run out.
 const TICKS_PER_SECOND: u32 = 4;
@@ -32,7 +36,7 @@ const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut ticks = 0_u32;
+    let (mut ticks, mut until_sweep) = (0_u32, SWEEP_INTERVAL);
     let mut undescribed = UndescribedTracker::default();
     loop {
         tokio::select! {
@@ -42,9 +46,13 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         fire_due_timers(&server);
         request_deferred_full_states(&server);
         ticks = ticks.wrapping_add(1);
-        if ticks.is_multiple_of(TICKS_PER_SWEEP) {
+        until_sweep = until_sweep.saturating_sub(TICK);
+        if until_sweep.is_zero() {
             release_silent_polling_agents(&server);
             abandon_stranded_instructions(&server);
+            until_sweep = pause_after_scan(SWEEP_INTERVAL, server.registry.count());
+        }
+        if ticks.is_multiple_of(TICKS_PER_ADJUSTMENT) {
             connection_settings::adjust_heartbeats(&server);
             server.batches.set_agent_count(server.registry.count());
         }
