@@ -157,7 +157,7 @@ collector-settings:
 	cd src/collector/settings/derive && GOWORK=off go run . $(CORE_VERSION) $(CONTRIB_VERSION) $(CONTRIB_STABLE_VERSION) ../table.json
 
 # Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
-# needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/internals/capacity.md.
+# needs root on Linux with iproute2 and nftables. Prints a table of results.
 # FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/internals/measurements.md keeps their results.
 field:
 	cargo build --locked --release -p ampora -p ampora-field --bin ampora --bin field
