@@ -3,7 +3,7 @@
 
 mod nightly;
 
-use ampora_test_kit::TIMEOUT;
+use ampora_test_kit::{TIMEOUT, is_healthy};
 use serde_json::{Value, json};
 
 use super::clients::{CollectorVersion, Settings, Supervisor, Transport};
@@ -43,7 +43,6 @@ fn check_round_trip(collector_version: CollectorVersion) {
         testbed.node.put("/groups/everyone", &group)
     };
     testbed.node.create_version("original", ORIGINAL);
-    assign("original", "oslo").expect_status(201);
     let settings = Settings {
         collector_version,
         // The test waits for reports, so the speed of the collector must not matter.
@@ -54,6 +53,9 @@ fn check_round_trip(collector_version: CollectorVersion) {
     let _supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
     let agent = testbed.wait_connected(TIMEOUT);
     let uid = agent["instance_uid"].as_str().unwrap();
+    // A supervisor can lose an offer that arrives while it starts.
+    testbed.node.until_agent(uid, "the first collector is healthy", |agent| is_healthy(agent) == Some(true));
+    assign("original", "oslo").expect_status(201);
     let before = wait_for_raw_config(&testbed, uid, "oslo");
 
     for (code, expected_text) in [(0, "TELEMETRY_RESOURCE_API_KEY"), (1, "exists")] {
