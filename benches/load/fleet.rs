@@ -10,7 +10,7 @@ use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::{
-    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, StringInterner, TEAM_LABEL,
+    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Interner, Label, TEAM_LABEL,
 };
 use ampora_raft::rows::{Row, RowKey};
 use ampora_rest::agents::{
@@ -196,7 +196,7 @@ impl Fill {
 /// Returns the memory usage, in bytes, of a fleet with this number of agents.
 fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     let before = memory_bytes(std::process::id(), "VmRSS");
-    let mut interner = StringInterner::default();
+    let mut interner = Interner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
         let record = agent_record(n as u128);

@@ -26,6 +26,9 @@ const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// Largest message between nodes: a body of 8 MiB plus its surrounding fields.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024 + 32 * 1024;
 
+/// The size from which compression is worth its time.
+const COMPRESSED_BYTES_MIN: usize = 384;
+
 type Bincode<const MAX: usize> = Configuration<LittleEndian, Varint, Limit<MAX>>;
 
 const fn bincode<const MAX: usize>() -> Bincode<MAX> {
@@ -144,6 +147,12 @@ fn verify_envelope(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
         return Err(invalid(kind, &"it has another kind or was written by a newer version of this program"));
     }
     Ok(body)
+}
+
+/// Returns `bytes` as an LZ4 block, unless they are few or would not shrink.
+pub(crate) fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
+    let compressed = (bytes.len() >= COMPRESSED_BYTES_MIN).then(|| lz4_flex::block::compress(bytes));
+    compressed.filter(|compressed| compressed.len() < bytes.len())
 }
 
 fn invalid(kind: EnvelopeKind, what: &dyn std::fmt::Display) -> io::Error {

@@ -401,7 +401,7 @@ mod tests {
         let kv = Arc::new(CountingKv::default());
         let mut ops = Vec::new();
         for index in indexes {
-            parts::put_new(&mut ops, &entry_key(index), &[0; 9000]).unwrap();
+            parts::put_new(&mut ops, &entry_key(index), &parts::noise(9000)).unwrap();
         }
         kv.batch(ops).unwrap();
         kv.flush().unwrap();

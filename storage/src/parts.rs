@@ -1,10 +1,12 @@
 //! Stores values of any size in a store that only holds small values.
 //!
 //! A value is split into numbered parts under adjacent keys. The first part starts with a header that holds the
-//! number of parts, the length and a checksum.
+//! number of parts, the length and a checksum. A large value is first compressed as an LZ4 block, because the store
+//! writes each byte several times, and reads all of them at startup.
 
 use std::io;
 
+use crate::codec::compress;
 use crate::kv::{Kv, Op, VALUE_BYTES_MAX};
 
 /// Payload bytes of a part. This leaves room for the header in the first part.
@@ -12,6 +14,9 @@ const PART_BYTES: usize = VALUE_BYTES_MAX - HEADER_BYTES;
 
 /// Size of the header: `[parts u16][length u32][crc32c u32]`, big-endian.
 const HEADER_BYTES: usize = 10;
+
+/// The bit of the number of parts that marks a compressed value. The length and the checksum are those of the original.
+const COMPRESSED_BIT: u16 = 1 << 15;
 
 /// Maximum number of parts of a value.
 ///
@@ -31,15 +36,27 @@ pub(crate) fn part_key(key: &[u8], part: usize) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Returns the number of parts, the length and the checksum of a value.
-fn parse_header(value: &[u8]) -> Option<(usize, usize, u32)> {
-    let parts = u16::from_be_bytes(value.get(..2)?.try_into().ok()?);
-    let length = u32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
-    let crc = u32::from_be_bytes(value.get(6..HEADER_BYTES)?.try_into().ok()?);
-    Some((usize::from(parts), usize::try_from(length).ok()?, crc))
+/// The start of the first part of a value.
+#[derive(Clone, Copy, Debug)]
+struct Header {
+    parts: usize,
+    is_compressed: bool,
+    length: usize,
+    crc: u32,
 }
 
-/// Returns the number of parts into which a value of this size is split. Writing each part takes one [`Op`].
+fn parse_header(value: &[u8]) -> Option<Header> {
+    let parts = u16::from_be_bytes(value.get(..2)?.try_into().ok()?);
+    let length = u32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
+    Some(Header {
+        parts: usize::from(parts & !COMPRESSED_BIT),
+        is_compressed: parts & COMPRESSED_BIT != 0,
+        length: usize::try_from(length).ok().filter(|length| count(*length) <= PARTS_MAX)?,
+        crc: u32::from_be_bytes(value.get(6..HEADER_BYTES)?.try_into().ok()?),
+    })
+}
+
+/// Returns the number of parts into which a value of this size is split at most. Writing each part takes one [`Op`].
 pub fn count(bytes: usize) -> usize {
     bytes.div_ceil(PART_BYTES).max(1)
 }
@@ -49,15 +66,17 @@ pub fn count(bytes: usize) -> usize {
 /// # Errors
 /// Fails if the value is larger than a store may hold.
 pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
-    let parts = count(value.len());
-    if parts > PARTS_MAX {
+    if count(value.len()) > PARTS_MAX {
         return Err(io::Error::other(format!("a value of {} bytes is larger than a store may hold", value.len())));
     }
     let length = u32::try_from(value.len()).map_err(io::Error::other)?;
-    let part_count = u16::try_from(parts).map_err(io::Error::other)?;
+    let compressed = compress(value);
+    let (payload, flag) = compressed.as_deref().map_or((value, 0), |compressed| (compressed, COMPRESSED_BIT));
+    let parts = count(payload.len());
+    let part_count = u16::try_from(parts).map_err(io::Error::other)? | flag;
     for part in 0..parts {
         let from = part * PART_BYTES;
-        let bytes = &value[from..value.len().min(from + PART_BYTES)];
+        let bytes = &payload[from..payload.len().min(from + PART_BYTES)];
         let mut stored = Vec::with_capacity(HEADER_BYTES + bytes.len());
         if part == 0 {
             stored.extend_from_slice(&part_count.to_be_bytes());
@@ -75,9 +94,9 @@ pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
 /// # Errors
 /// Fails if the store cannot be read, or if the value is larger than a store may hold.
 pub fn put(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
-    let old_part_count = stored_part_count(kv, key)?;
+    let (old_part_count, ops_before) = (stored_part_count(kv, key)?, ops.len());
     put_new(ops, key, value)?;
-    for part in count(value.len())..old_part_count {
+    for part in ops.len() - ops_before..old_part_count {
         ops.push(Op::Remove(part_key(key, part)?));
     }
     Ok(())
@@ -96,7 +115,7 @@ pub fn remove(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8]) -> io::Result<()> {
 
 fn stored_part_count(kv: &dyn Kv, key: &[u8]) -> io::Result<usize> {
     let first = kv.get(&part_key(key, 0)?)?;
-    Ok(first.and_then(|first| parse_header(&first)).map_or(0, |(parts, ..)| parts))
+    Ok(first.and_then(|first| parse_header(&first)).map_or(0, |header| header.parts))
 }
 
 /// Returns the complete value of a key.
@@ -119,10 +138,8 @@ pub fn get(kv: &dyn Kv, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
 #[derive(Debug)]
 pub struct PartAssembler {
     key: Vec<u8>,
-    parts: usize,
+    header: Header,
     parts_seen: usize,
-    length: usize,
-    crc: u32,
     value: Vec<u8>,
 }
 
@@ -132,15 +149,15 @@ impl PartAssembler {
     /// # Errors
     /// Fails if the part has no header.
     pub fn begin(key: &[u8], first: Vec<u8>) -> io::Result<Self> {
-        let (parts, length, crc) = parse_header(&first).ok_or_else(|| damaged(key, "the header is incomplete"))?;
-        let mut value = Vec::with_capacity(length.min(PARTS_MAX * VALUE_BYTES_MAX));
+        let header = parse_header(&first).ok_or_else(|| damaged(key, "the header is invalid"))?;
+        let mut value = Vec::with_capacity(header.length.min(header.parts * PART_BYTES));
         value.extend_from_slice(first.get(HEADER_BYTES..).unwrap_or_default());
-        Ok(Self { key: key.to_vec(), parts, parts_seen: 1, length, crc, value })
+        Ok(Self { key: key.to_vec(), header, parts_seen: 1, value })
     }
 
     /// Returns whether more parts are needed.
     pub fn needs_more_parts(&self) -> bool {
-        self.parts_seen < self.parts
+        self.parts_seen < self.header.parts
     }
 
     /// Adds the next part.
@@ -153,11 +170,15 @@ impl PartAssembler {
     ///
     /// # Errors
     /// Fails if the length or the checksum differs from the header.
-    pub fn finish(self) -> io::Result<Vec<u8>> {
-        if self.needs_more_parts() || self.value.len() != self.length {
+    pub fn finish(mut self) -> io::Result<Vec<u8>> {
+        if self.header.is_compressed {
+            let original = lz4_flex::block::decompress(&self.value, self.header.length);
+            self.value = original.map_err(|error| damaged(&self.key, &error.to_string()))?;
+        }
+        if self.needs_more_parts() || self.value.len() != self.header.length {
             return Err(damaged(&self.key, "its length differs from the header"));
         }
-        if crc32c::crc32c(&self.value) != self.crc {
+        if crc32c::crc32c(&self.value) != self.header.crc {
             return Err(damaged(&self.key, "its checksum does not match"));
         }
         Ok(self.value)
@@ -216,6 +237,12 @@ pub fn walk(
     }
 }
 
+/// Returns bytes that cannot be compressed.
+#[cfg(test)]
+pub(crate) fn noise(bytes: usize) -> Vec<u8> {
+    (0_u32..).flat_map(|n| ampora_raft::ids::BodyHash::of(&n.to_be_bytes()).0).take(bytes).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,7 +258,7 @@ mod tests {
     fn values_of_all_sizes_are_read_back_and_removed_completely() {
         let kv = CrashKv::default();
         for bytes in [0, 1, PART_BYTES, PART_BYTES + 1, 262_144, 1_048_576, 5] {
-            let value: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).unwrap()).collect();
+            let value = noise(bytes);
             set(&kv, b"key", &value);
             assert_eq!(get(&kv, b"key").unwrap(), Some(value));
             let stored = kv.range(b"a", b"z", 1000).unwrap().len();
@@ -244,10 +271,21 @@ mod tests {
     }
 
     #[test]
+    fn a_compressed_value_replaces_all_parts_of_a_longer_one() {
+        let (kv, repetitive) = (CrashKv::default(), noise(5_000).repeat(10));
+        set(&kv, b"key", &noise(50_000));
+        set(&kv, b"key", &repetitive);
+        assert_eq!(kv.range(b"a", b"z", 99).unwrap().len(), 2);
+        assert_eq!(get(&kv, b"key").unwrap(), Some(repetitive));
+        kv.batch(vec![Op::Put(part_key(b"key", 1).unwrap(), noise(1_100))]).unwrap();
+        assert!(get(&kv, b"key").is_err());
+    }
+
+    #[test]
     fn walk_returns_joined_values_in_key_order() {
         let kv = CrashKv::default();
-        set(&kv, b"ab", &[2; 9000]);
-        set(&kv, b"a", &[1; 5000]);
+        set(&kv, b"ab", &noise(9000));
+        set(&kv, b"a", &noise(5000));
         set(&kv, b"b", &[3]);
         let mut seen = Vec::new();
         walk(&kv, b"a", b"z", |key, value| {
@@ -261,7 +299,7 @@ mod tests {
     #[test]
     fn an_incomplete_value_is_an_error() {
         let kv = CrashKv::default();
-        set(&kv, b"key", &[7; 9000]);
+        set(&kv, b"key", &noise(9000));
         let second = part_key(b"key", 1).unwrap();
         kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])]).unwrap();
         assert!(get(&kv, b"key").is_err(), "a part of another value");

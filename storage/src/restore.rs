@@ -15,7 +15,6 @@ use ampora_raft::rows::{Row, RowKey};
 use ampora_time::WallTime;
 
 use crate::backup::{BackupError, Header, Reader, Summary};
-use crate::codec::{EnvelopeKind, encode};
 use crate::format;
 use crate::store::{OpenError, Store, StoreOptions, check_empty};
 
@@ -157,12 +156,10 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let keep = |key: &RowKey| key.kind().is_disk_only && removed.iter().all(|(removed, _)| removed != key);
         let disk_only = backup_rows.by_ref().filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
         let all_rows = in_memory.chain(added).map(Ok).chain(disk_only);
-        let encoded = all_rows.map(|read: Result<(RowKey, Row), BackupError>| {
-            let (key, row) = read.map_err(io::Error::other)?;
-            let row = encode(EnvelopeKind::Row, &row)?;
-            Ok((key, row))
-        });
-        store.rows().install_encoded(&state, encoded).map_err(io_error("write the rows"))?;
+        store
+            .rows()
+            .replace_all(&state, all_rows.map(|read| read.map_err(io::Error::other)))
+            .map_err(io_error("write the rows"))?;
         if backup_rows.reader.summary()?.sha256 != self.summary.sha256 {
             return Err(RestoreError::Changed);
         }

@@ -1,8 +1,8 @@
 //! Writes the fleet (the replicated state) to disk as rows. This happens in the background, after the log is written.
 //!
-//! Changes are collected in segments that end at a log entry. Each segment is written in one atomic batch, together
-//! with the index of that entry. Repeated changes of a row are merged, and rows that are not written yet are read
-//! from memory.
+//! Changes are collected in segments that end at a log entry. Each segment is appended to the journal in one atomic
+//! batch, together with the index of that entry. Repeated changes of a row are merged, and rows that are not written
+//! yet are read from memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -10,19 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::rows::{Row, RowKey};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex};
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::generations::remove_other_generations;
+use self::journal::{Journal, JournalSize, Pages, RowsHeader};
 use self::keys::row_key;
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS, FatalErrorHandler, Kv, Op};
+use crate::kv::{BATCH_OPS, FatalErrorHandler, Kv};
 use crate::parts;
 
 /// Maximum number of rows in a segment, and therefore the most rows that one log entry may change.
@@ -40,16 +41,8 @@ const ROW_BYTES: usize = 2048;
 /// How long rows wait for more changes. The log already holds them, and a restart replays it.
 const LINGER: Duration = Duration::from_millis(100);
 
-/// Key prefix of rows. The generation and the row key follow.
+/// Key prefix of rows. The generation follows.
 const ROWS_PREFIX: u8 = b'r';
-const HEADER_KEY: &[u8] = b"m:applied";
-
-/// The stored header: which generation of rows is valid, and the last applied log entry.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct RowsHeader {
-    generation: u32,
-    applied: AppliedState,
-}
 
 /// The stored rows of one node.
 #[derive(Debug)]
@@ -64,8 +57,8 @@ struct Shared {
     on_fatal_error: FatalErrorHandler,
     pending: Mutex<PendingRows>,
     wake: Condvar,
-    /// The current generation of rows; each snapshot starts a new one. Locked while a segment or snapshot is written.
-    generation: Mutex<u32>,
+    /// Locked while a segment or a snapshot is written.
+    journal: Mutex<Journal>,
     /// The index of the last log entry whose rows are flushed.
     durable: watch::Sender<u64>,
 }
@@ -78,6 +71,8 @@ struct PendingRows {
     puts: BTreeMap<RowKey, Option<Row>>,
     /// A caller waits for durability: write without delay, then flush.
     urgent: bool,
+    /// Whether new segments carry the fleet.
+    is_checkpoint_due: bool,
     stopped: bool,
     failed: Option<String>,
 }
@@ -88,6 +83,8 @@ struct Segment {
     feature_level: u16,
     /// The changed rows of the fleet. Keeping the whole fleet instead would keep old copies of its maps in memory.
     dirty: BTreeMap<RowKey, Option<Row>>,
+    /// The whole fleet, only while a checkpoint is due.
+    fleet: Option<Fleet>,
     /// The changed disk-only rows, which the fleet does not keep in memory.
     puts: BTreeMap<RowKey, Option<Row>>,
     bytes: usize,
@@ -112,41 +109,44 @@ impl Rows {
         Ok(rows)
     }
 
-    /// Replaces all rows atomically with `rows`, which are already encoded.
+    /// Replaces all rows atomically with `rows`.
     ///
     /// # Errors
     /// Fails if the store cannot be written or if `rows` yields an error. The previous rows stay valid then.
-    pub fn install_encoded(
+    pub fn replace_all(
         &self,
         state: &AppliedState,
-        rows: impl Iterator<Item = io::Result<(RowKey, Vec<u8>)>>,
+        rows: impl Iterator<Item = io::Result<(RowKey, Row)>>,
     ) -> io::Result<()> {
         let shared = &*self.shared;
-        let mut generation = shared.generation.lock();
+        let mut journal = shared.journal.lock();
         {
             let mut pending = shared.pending.lock();
             pending.segments.clear();
             pending.puts.clear();
             pending.bytes = 0;
         }
-        let next = generation.wrapping_add(1);
-        remove_other_generations(&*shared.kv, *generation)?;
-        let mut ops = Vec::new();
+        let next = journal.header.generation.wrapping_add(1);
+        remove_other_generations(&*shared.kv, journal.header.generation)?;
+        let header = RowsHeader { generation: next, applied: state.clone(), first: 1, last: 1 };
+        let (mut pages, mut ops) = (Pages::new(&header), Vec::new());
         for row in rows {
             let (key, row) = row?;
-            parts::put_new(&mut ops, &row_key(next, &key), &row)?;
+            if key.kind().is_disk_only {
+                parts::put_new(&mut ops, &row_key(next, &key), &encode(EnvelopeKind::Row, &row)?)?;
+            } else {
+                pages.add(&mut ops, &key, Some(&row))?;
+            }
             if ops.len() > SEGMENT_ROWS_MAX {
                 shared.kv.batch(std::mem::take(&mut ops))?;
             }
         }
+        pages.close(&mut ops)?;
         shared.kv.batch(ops)?;
         shared.flusher.wait()?;
-        let header = RowsHeader { generation: next, applied: state.clone() };
-        let mut switch = Vec::new();
-        parts::put(&*shared.kv, &mut switch, HEADER_KEY, &encode(EnvelopeKind::Applied, &header)?)?;
-        shared.kv.batch(switch)?;
+        header.write(&*shared.kv, Vec::new())?;
         shared.flusher.wait()?;
-        *generation = next;
+        *journal = Journal::new(header, JournalSize { total: pages.bytes, live: pages.bytes });
         advance(&shared.durable, state.index());
         remove_other_generations(&*shared.kv, next)
     }
@@ -165,14 +165,15 @@ impl Drop for Rows {
     }
 }
 
-fn read_header(kv: &dyn Kv) -> io::Result<RowsHeader> {
-    let bytes = parts::get(kv, HEADER_KEY)?;
-    bytes.map_or_else(|| Ok(RowsHeader::default()), |b| decode(EnvelopeKind::Applied, &b))
-}
-
 /// Returns how much memory a disk-only row occupies while it waits to be written.
 fn disk_only_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row { bytes.len() } else { ROW_BYTES }
+}
+
+impl PendingRows {
+    fn is_idle(&self) -> bool {
+        self.segments.is_empty() && !self.urgent && !self.stopped
+    }
 }
 
 impl Segment {
@@ -228,12 +229,14 @@ impl Shared {
         // segments that arrive during this call are written by the next one
         let segment_count = self.pending.lock().segments.len();
         for _ in 0..segment_count {
-            let generation = self.generation.lock();
+            let mut journal = self.journal.lock();
             let Some(segment) = self.pending.lock().segments.pop_front() else {
                 break;
             };
-            self.write(&segment, *generation)?;
+            self.write(&segment, &mut journal)?;
+            journal.compact(&*self.kv)?;
             let mut pending = self.pending.lock();
+            pending.is_checkpoint_due = journal.is_checkpoint_due();
             pending.bytes = pending.bytes.saturating_sub(segment.bytes);
             evict_written(&mut pending, &segment);
             written_index = Some(segment.state.index());
@@ -250,36 +253,35 @@ impl Shared {
                 }
             })?;
         }
+        while self.pending.lock().is_idle() && self.journal.lock().compact(&*self.kv)? {}
         Ok(())
     }
 
     /// Writes one segment as an atomic batch. Disk-only rows go into earlier batches, which is safe because nothing
     /// reads them from the store until the batch that refers to them is written.
-    fn write(&self, segment: &Segment, generation: u32) -> io::Result<()> {
+    fn write(&self, segment: &Segment, journal: &mut Journal) -> io::Result<()> {
         self.raise_format(segment.feature_level)?;
         let mut ops = Vec::new();
-        let add = |ops: &mut Vec<Op>, key, row: &Option<Row>| {
-            let kv_key = row_key(generation, key);
-            match row {
-                Some(row) => parts::put(&*self.kv, ops, &kv_key, &encode(EnvelopeKind::Row, row)?),
-                None => parts::remove(&*self.kv, ops, &kv_key),
-            }
-        };
         for (key, row) in &segment.puts {
-            add(&mut ops, key, row)?;
+            let kv_key = row_key(journal.header.generation, key);
+            match row {
+                Some(row) => parts::put(&*self.kv, &mut ops, &kv_key, &encode(EnvelopeKind::Row, row)?)?,
+                None => parts::remove(&*self.kv, &mut ops, &kv_key)?,
+            }
             if ops.len() > BATCH_OPS / 2 {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
         }
         if !ops.is_empty() {
-            self.kv.batch(std::mem::take(&mut ops))?;
+            self.kv.batch(ops)?;
         }
-        for (key, row) in &segment.dirty {
-            add(&mut ops, key, row)?;
-        }
-        let header = RowsHeader { generation, applied: segment.state.clone() };
-        parts::put(&*self.kv, &mut ops, HEADER_KEY, &encode(EnvelopeKind::Applied, &header)?)?;
-        self.kv.batch(ops)
+        // A checkpoint needs space before it frees any, and the last space of a disk is reserved for the log.
+        let fleet = segment.fleet.as_ref().filter(|_| journal.is_checkpoint_due() && self.refusal().is_none());
+        journal.append(&*self.kv, &segment.state, segment.dirty.iter(), fleet)
+    }
+
+    fn refusal(&self) -> Option<String> {
+        self.disk.as_ref().and_then(Disk::refusal)
     }
 }
 
@@ -300,9 +302,10 @@ fn evict_written(pending: &mut PendingRows, segment: &Segment) {
 
 impl RowStore for Rows {
     fn load(&self) -> io::Result<LoadedState> {
-        let kv = &*self.shared.kv;
-        let header = read_header(kv)?;
-        Ok(LoadedState { rows: load::read_rows(kv, header.generation)?, state: header.applied })
+        let mut journal = self.shared.journal.lock();
+        let (rows, size) = load::read_rows(&*self.shared.kv, &journal.header)?;
+        journal.size = size;
+        Ok(LoadedState { rows, state: journal.header.applied.clone() })
     }
 
     fn stage(&self, change: EntryChanges) {
@@ -315,11 +318,13 @@ impl RowStore for Rows {
         pending.puts.extend(change.puts.iter().cloned());
         let (fleet, keys) = (&change.fleet, change.dirty.iter());
         let dirty = keys.map(|key| (key.clone(), fleet.row(key)));
+        let whole_fleet = pending.is_checkpoint_due.then(|| fleet.clone());
         match pending.segments.back_mut() {
             Some(last) if last.has_space_for(&change, bytes, ops) => {
                 last.state = change.state;
                 last.feature_level = fleet.meta().feature_level;
                 last.dirty.extend(dirty);
+                last.fleet = whole_fleet;
                 last.puts.extend(change.puts);
                 last.bytes += bytes;
                 last.ops += ops;
@@ -329,6 +334,7 @@ impl RowStore for Rows {
                     state: change.state,
                     feature_level: fleet.meta().feature_level,
                     dirty: dirty.collect(),
+                    fleet: whole_fleet,
                     puts: change.puts.into_iter().collect(),
                     bytes,
                     ops,
@@ -348,7 +354,7 @@ impl RowStore for Rows {
     }
 
     fn refusal(&self) -> Option<String> {
-        self.shared.disk.as_ref().and_then(Disk::refusal)
+        self.shared.refusal()
     }
 
     fn durable_index(&self) -> u64 {
@@ -378,7 +384,7 @@ impl RowStore for Rows {
         if let Some(put) = self.shared.pending.lock().puts.get(key) {
             return Ok(put.clone());
         }
-        let generation = *self.shared.generation.lock();
+        let generation = self.shared.journal.lock().header.generation;
         let bytes = parts::get(&*self.shared.kv, &row_key(generation, key))?;
         bytes.map(|bytes| decode(EnvelopeKind::Row, &bytes)).transpose()
     }
@@ -387,12 +393,12 @@ impl RowStore for Rows {
         if let Some((_, Row::Meta(meta))) = rows.iter().find(|(key, _)| *key == RowKey::Meta) {
             self.shared.raise_format(meta.feature_level)?;
         }
-        let encoded = |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(EnvelopeKind::Row, row)?));
-        self.install_encoded(state, rows.iter().map(encoded))
+        self.replace_all(state, rows.iter().cloned().map(Ok))
     }
 }
 
 mod generations;
+mod journal;
 mod keys;
 mod load;
 mod manual;

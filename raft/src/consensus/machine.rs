@@ -27,7 +27,7 @@ use crate::fleet::sizes::encoded_bytes;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Proposal, SessionOp};
-use crate::records::StringInterner;
+use crate::records::Interner;
 
 /// The state machine of one node.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ pub struct StateMachine {
     last_replayed_index: u64,
     log_usage: Arc<Mutex<LogUsage>>,
     agreement: Arc<DigestComparison>,
-    interner: StringInterner,
+    interner: Interner,
 }
 
 /// The assumed size of entries that have no proposal.
@@ -65,7 +65,7 @@ fn is_large_batch(entry: &EntryOf<TypeConfig>) -> bool {
 }
 
 /// Interns the strings in an entry's reports, so that equal strings share one allocation.
-fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
+fn intern_reports(entry: &mut Entry, interner: &mut Interner) {
     let Proposal::NodeBatch(batch) = &mut entry.proposal else {
         return;
     };
@@ -100,7 +100,7 @@ impl StateMachine {
             last_replayed_index,
             log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
             agreement: Arc::default(),
-            interner: StringInterner::default(),
+            interner: Interner::default(),
         })
     }
 

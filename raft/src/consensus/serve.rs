@@ -14,7 +14,7 @@ use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use super::wire::{RaftRequest, RaftResponse, Request, Response, SnapshotPart, row_bytes};
 use crate::ids::NodeId;
-use crate::records::StringInterner;
+use crate::records::Interner;
 use crate::rows::{Row, RowKey};
 
 /// The maximum size of a snapshot. Larger ones are rejected, to protect the memory of this node.
@@ -28,7 +28,7 @@ pub(super) struct IncomingSnapshot {
     previous_part: Option<SnapshotPart>,
     rows: Vec<(RowKey, Row)>,
     bytes: usize,
-    interner: StringInterner,
+    interner: Interner,
 }
 
 impl IncomingSnapshot {

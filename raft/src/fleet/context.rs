@@ -14,8 +14,12 @@ use crate::effect::Effect;
 use crate::ids::{DispatchId, TraceContext};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
+use crate::records::Course;
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
+
+/// The number of courses with which a changed one is compared.
+const RECENT_COURSES: usize = 8;
 
 /// The context of one entry.
 #[derive(Clone)]
@@ -52,6 +56,8 @@ pub struct Context<'a> {
     reserved_rows: usize,
     effects: Vec<Effect>,
     changed_dispatches: BTreeSet<DispatchId>,
+    /// The courses that the entry has given to agents.
+    courses: Vec<Arc<Course>>,
 }
 
 impl<'a> Context<'a> {
@@ -74,6 +80,15 @@ impl<'a> Context<'a> {
             reserved_rows: 0,
             effects: Vec::new(),
             changed_dispatches: BTreeSet::new(),
+            courses: Vec::new(),
+        }
+    }
+
+    /// Lets the agents that move in step share the memory of their course.
+    pub(super) fn share_course(&mut self, course: &mut Arc<Course>) {
+        match self.courses.iter().rev().take(RECENT_COURSES).find(|recent| *recent == course) {
+            Some(recent) => *course = Arc::clone(recent),
+            None => self.courses.push(Arc::clone(course)),
         }
     }
 

@@ -21,14 +21,15 @@ impl Fleet {
         self.nodes.put(cx, node.id, node);
     }
 
-    pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, record: AgentRecord) {
-        if self.agents.get(&record.uid).is_none() {
+    pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, mut record: AgentRecord) {
+        cx.share_course(&mut record.course);
+        let record = Arc::new(record);
+        let old = self.agents.put(cx, record.uid, Arc::clone(&record));
+        self.derived.index_agent(old.as_deref(), Some(&record));
+        if old.is_none() {
             self.mark_occupied(record.uid);
             self.note_presence(record.uid, true);
         }
-        let old = self.agents.get(&record.uid);
-        self.derived.index_agent(old.map(|old| &**old), Some(&record));
-        self.agents.put(cx, record.uid, record);
     }
 
     pub(super) fn remove_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {

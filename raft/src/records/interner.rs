@@ -1,6 +1,10 @@
-//! Shares equal strings between agent records. Most agents have the same keys, types and versions.
+//! Shares equal parts between agent records. Most agents have the same keys, types and versions, and those that a
+//! rollout reached together have the same course.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use ampora_time::FleetTime;
 
 use super::{AgentRecord, AgentUpdate, Course, Description, Enrollment};
 use crate::rows::Row;
@@ -11,22 +15,29 @@ const SLOTS: usize = 4096;
 /// Longer strings are not cached. They are errors and paths, which rarely repeat.
 const BYTES_MAX: usize = 128;
 
-/// A fixed-size cache of recently seen strings.
+/// The number of cached courses. A rollout to a million agents leaves a few thousand different ones.
+const COURSES_MAX: usize = 65_536;
+
+/// The times of the offer and of its confirmation, by which most courses differ.
+type TrialTimes = (FleetTime, Option<FleetTime>);
+
+/// A bounded cache of recently seen strings and courses.
 ///
 /// It does not affect the content of records. If a string was evicted, its next occurrence gets a separate allocation.
 #[derive(Clone, Debug)]
-pub struct StringInterner {
+pub struct Interner {
     slots: Vec<Option<Arc<str>>>,
+    courses: BTreeMap<Option<TrialTimes>, Arc<Course>>,
 }
 
-impl Default for StringInterner {
+impl Default for Interner {
     fn default() -> Self {
-        Self { slots: vec![None; SLOTS] }
+        Self { slots: vec![None; SLOTS], courses: BTreeMap::new() }
     }
 }
 
-impl StringInterner {
-    /// Interns the strings of a row. Call this right after decoding it, so that the next row can reuse the memory.
+impl Interner {
+    /// Interns the parts of a row. Call this right after decoding it, so that the next row can reuse the memory.
     pub fn intern_row(&mut self, row: &mut Row) {
         if let Row::Agent(record) = row {
             self.intern_record(Arc::make_mut(record));
@@ -37,9 +48,7 @@ impl StringInterner {
 
     fn intern_record(&mut self, record: &mut AgentRecord) {
         self.intern_description(&mut record.description);
-        if record.course == *Course::blank() {
-            record.course = Arc::clone(Course::blank());
-        }
+        self.intern_course(&mut record.course);
         for (key, value) in &mut record.server_labels {
             self.intern(key);
             self.intern(value);
@@ -51,6 +60,15 @@ impl StringInterner {
         self.intern(&mut record.config.error);
         for name in &mut record.custom_capabilities {
             self.intern(name);
+        }
+    }
+
+    fn intern_course(&mut self, course: &mut Arc<Course>) {
+        let key = course.trial.as_ref().map(|trial| (trial.offered_at, trial.confirmed_at));
+        if let Some(cached) = self.courses.get(&key).into_iter().chain([Course::blank()]).find(|it| *it == course) {
+            *course = Arc::clone(cached);
+        } else if self.courses.len() < COURSES_MAX {
+            self.courses.insert(key, Arc::clone(course));
         }
     }
 
@@ -128,7 +146,7 @@ mod tests {
         })
     }
 
-    fn interned_description(interner: &mut StringInterner, name: &str) -> Arc<Description> {
+    fn interned_description(interner: &mut Interner, name: &str) -> Arc<Description> {
         let mut update = AgentUpdate { description: Some(description(name)), ..AgentUpdate::default() };
         interner.intern_update(&mut update);
         update.description.unwrap()
@@ -136,7 +154,7 @@ mod tests {
 
     #[test]
     fn repeated_strings_are_shared_and_records_stay_equal() {
-        let mut interner = StringInterner::default();
+        let mut interner = Interner::default();
         let one = interned_description(&mut interner, "a");
         let two = interned_description(&mut interner, "b");
         assert_eq!(*two, *description("b"));
@@ -146,8 +164,20 @@ mod tests {
     }
 
     #[test]
+    fn only_equal_courses_are_shared() {
+        let mut interner = Interner::default();
+        let [first, second, other] = ["a", "a", "b"].map(|group| {
+            let mut course = Arc::new(Course { group: Some(group.into()), ..Course::default() });
+            interner.intern_course(&mut course);
+            course
+        });
+        assert!(Arc::ptr_eq(&first, &second));
+        assert_eq!(other.group.as_deref(), Some("b"));
+    }
+
+    #[test]
     fn memory_is_bounded_by_the_number_of_slots() {
-        let mut interner = StringInterner::default();
+        let mut interner = Interner::default();
         for number in 0..3 * SLOTS {
             interned_description(&mut interner, &format!("host-{number}"));
         }

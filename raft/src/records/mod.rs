@@ -72,7 +72,7 @@ pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::Health;
 pub use idempotency::IdempotencyRow;
-pub use interner::StringInterner;
+pub use interner::Interner;
 pub use join_token::JoinToken;
 pub use kind::{AgentKind, ConfigKind};
 pub use last_backup::LastBackup;

@@ -6,7 +6,7 @@
 use std::io::{self, Read};
 
 use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::records::StringInterner;
+use ampora_raft::records::Interner;
 use ampora_raft::rows::{Row, RowKey};
 use sha2::{Digest, Sha256};
 
@@ -23,7 +23,7 @@ pub struct Reader<R> {
     header: Header,
     counts: RowCounts,
     chunks: u64,
-    interner: StringInterner,
+    interner: Interner,
     /// The hash of the backup, set once the end chunk has been verified.
     verified_sha256: Option<[u8; 32]>,
 }
@@ -66,7 +66,7 @@ impl<R: Read> Reader<R> {
             header,
             counts: RowCounts::default(),
             chunks: 0,
-            interner: StringInterner::default(),
+            interner: Interner::default(),
             verified_sha256: None,
         })
     }

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A record is a whole body, unless the highest bit of its length is set. It then consists of the offset and the length
-//! of a whole body in the same pack, followed by a [patch] against that body.
+//! of a whole body in the same pack, followed by a [patch] against that body. If the next bit is set, the record is the
+//! length of a body, followed by the body as an LZ4 block.
 //!
 //! Startup reads only the index files. A crash can leave either file shorter than the other, so a reader must compare
 //! each body with its hash.
@@ -21,12 +22,16 @@ use ampora_raft::ids::BodyHash;
 use bytes::Bytes;
 
 use super::{BASE_BYTES_MAX, patch, remove_file};
+use crate::codec::compress;
 
 /// The size of one entry of an index file.
 const ENTRY_BYTES: usize = 40;
 
 /// The bit of a length that marks a patch.
 const PATCH_BIT: u32 = 1 << 31;
+
+/// The bit of a length that marks a compressed body.
+const COMPRESSED_BIT: u32 = 1 << 30;
 
 /// The number of a pack. Newer packs have higher numbers.
 pub(super) type PackNumber = u32;
@@ -36,14 +41,23 @@ pub(super) type PackNumber = u32;
 pub(super) struct Location {
     pub(super) pack: PackNumber,
     offset: u32,
-    /// The size of the record, with [`PATCH_BIT`].
+    /// The size of the record, with [`PATCH_BIT`] and [`COMPRESSED_BIT`].
     length: u32,
 }
 
 impl Location {
     /// Returns the space that the body and its index entry take on disk.
     pub(super) fn disk_bytes(self) -> u64 {
-        u64::from(self.length & !PATCH_BIT) + ENTRY_BYTES as u64
+        u64::from(self.record_bytes()) + ENTRY_BYTES as u64
+    }
+
+    fn record_bytes(self) -> u32 {
+        self.length & !(PATCH_BIT | COMPRESSED_BIT)
+    }
+
+    /// Returns whether the body is compressed. Such a body is the base of no other.
+    pub(super) fn is_compressed(self) -> bool {
+        self.length & COMPRESSED_BIT != 0
     }
 
     /// Reads the body from the file of its pack, with the location of its base if it is stored as a patch. Returns
@@ -52,10 +66,16 @@ impl Location {
         let Some(record) = self.read_record(bodies)? else {
             return Ok(None);
         };
+        let mut rest = &record[..];
+        if self.is_compressed() {
+            let length = patch::take_number(&mut rest).map(|length| BASE_BYTES_MAX.min(length as usize));
+            return Ok(length
+                .and_then(|length| lz4_flex::block::decompress(rest, length).ok())
+                .map(|body| (body, None)));
+        }
         if self.length & PATCH_BIT == 0 {
             return Ok(Some((record, None)));
         }
-        let mut rest = &record[..];
         let Some((offset, length)) = patch::take_number(&mut rest).zip(patch::take_number(&mut rest)) else {
             return Ok(None);
         };
@@ -65,7 +85,7 @@ impl Location {
     }
 
     fn read_record(self, bodies: &File) -> io::Result<Option<Vec<u8>>> {
-        let length = (self.length & !PATCH_BIT) as usize;
+        let length = self.record_bytes() as usize;
         if length > BASE_BYTES_MAX {
             return Ok(None);
         }
@@ -119,8 +139,8 @@ impl PackWriter {
         u64::from(self.bodies_bytes) + self.index_bytes
     }
 
-    /// Appends a body, as a patch if the pack has a similar body of its family. After an error, the next body
-    /// overwrites whatever was written.
+    /// Appends a body, as a patch if the pack has a similar body of its family. A body without a family, such as a
+    /// tree of health, is compressed. After an error, the next body overwrites whatever was written.
     pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
         if let Some((base, bytes)) = family.and_then(|family| self.bases.get(&family))
             && let Some(patch) = patch::between(bytes, &body)
@@ -128,15 +148,21 @@ impl PackWriter {
             let record = [&base.offset.to_be_bytes()[..], &base.length.to_be_bytes(), &patch].concat();
             return self.append_record(hash, &record, PATCH_BIT);
         }
+        if family.is_none()
+            && let Some(compressed) = compress(&body)
+        {
+            let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+            return self.append_record(hash, &[&length.to_be_bytes()[..], &compressed].concat(), COMPRESSED_BIT);
+        }
         let location = self.append_record(hash, &body, 0)?;
         self.bases.extend(family.map(|family| (family, (location, body))));
         Ok(location)
     }
 
-    fn append_record(&mut self, hash: BodyHash, record: &[u8], patch_bit: u32) -> io::Result<Location> {
+    fn append_record(&mut self, hash: BodyHash, record: &[u8], kind_bit: u32) -> io::Result<Location> {
         let offset = self.bodies_bytes;
         let record_bytes = u32::try_from(record.len()).map_err(io::Error::other)?;
-        let length = record_bytes | patch_bit;
+        let length = record_bytes | kind_bit;
         let entry = [&hash.0[..], &offset.to_be_bytes(), &length.to_be_bytes()].concat();
         self.bodies.write_all_at(record, offset.into())?;
         self.index.write_all_at(&entry, self.index_bytes)?;

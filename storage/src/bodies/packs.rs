@@ -182,7 +182,8 @@ impl Packs {
                 continue;
             };
             if let Some((body, base)) = file.as_ref().map_or(Ok(None), |file| old.read(file))? {
-                let family = base.or((body.len() >= BASE_BYTES_MIN).then_some(old)).map(Family::Rewritten);
+                let may_be_base = body.len() >= BASE_BYTES_MIN && !old.is_compressed();
+                let family = base.or(may_be_base.then_some(old)).map(Family::Rewritten);
                 copies.push((hash, self.append(hash, body.into(), family)?, stored.unreferenced_sweeps));
             }
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,10 +20,11 @@ fn open() -> (TempDir, Bodies) {
     (dir, bodies)
 }
 
-/// Returns a body of the given size that starts with `number`.
+/// Returns a body of the given size that starts with `number`, and that cannot be compressed.
 fn body(number: u32, size: usize) -> Vec<u8> {
-    let mut body = format!("<{number}>").into_bytes();
-    body.resize(size, b'.');
+    static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| crate::parts::noise(LARGE));
+    let mut body = [format!("<{number}>.").as_bytes(), &NOISE[..size]].concat();
+    body.truncate(size);
     body
 }
 
@@ -80,6 +82,17 @@ fn small_bodies_share_private_files_whose_format_is_fixed() {
     assert_eq!(hex::encode(read("00000001.index")), index);
     let modes = pack_files(&dir).into_iter().map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(Vec::from_iter(modes), [0o600; 2]);
+}
+
+#[test]
+fn a_repetitive_body_stays_small_when_its_pack_is_rewritten() {
+    let (dir, bodies) = open();
+    let tree = b"StatusOK".repeat(1_000);
+    let (hash, _) = store(&bodies, &tree);
+    bodies.remove(put(&bodies, 1, 300)).unwrap();
+    sweep(&bodies, u64::MAX, |_| true);
+    assert!(pack_bytes(&dir) < 150, "{}", pack_bytes(&dir));
+    assert_eq!(Bodies::open(dir.path()).unwrap().get(hash).unwrap(), Some(tree));
 }
 
 #[test]

@@ -16,11 +16,15 @@ pub(super) fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Resu
 }
 
 fn remove_range(kv: &dyn Kv, from: &[u8], to: &[u8]) -> io::Result<()> {
-    loop {
-        let page = kv.range(from, to, SEGMENT_ROWS_MAX)?;
-        if page.is_empty() {
-            return Ok(());
-        }
-        kv.batch(page.into_iter().map(|(key, _)| Op::Remove(key)).collect())?;
+    while remove_some(kv, from, to)? {}
+    Ok(())
+}
+
+/// Removes the first keys of a range in one batch. Returns `false` if the range is empty.
+pub(super) fn remove_some(kv: &dyn Kv, from: &[u8], to: &[u8]) -> io::Result<bool> {
+    let pairs = kv.range(from, to, SEGMENT_ROWS_MAX)?;
+    if pairs.is_empty() {
+        return Ok(false);
     }
+    kv.batch(pairs.into_iter().map(|(key, _)| Op::Remove(key)).collect()).map(|()| true)
 }

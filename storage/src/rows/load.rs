@@ -1,59 +1,68 @@
-//! Reads the rows of the fleet at startup. One thread reads the store while another decodes, because each takes
-//! seconds for a million agents.
+//! Reads the rows of the fleet from the journal at startup. One thread reads the store while another decodes, because
+//! each takes seconds for a million agents.
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use ampora_raft::records::StringInterner;
+use ampora_raft::records::Interner;
 use ampora_raft::rows::{Row, RowKey};
+use bytes::Bytes;
 
-use super::ROWS_PREFIX;
-use super::keys::{generation_key, in_memory_ranges};
+use super::journal::{JournalSize, PAGE_OVERHEAD_BYTES, RowsHeader, take_row};
+use super::keys::position_key;
 use crate::codec::{EnvelopeKind, decode};
 use crate::kv::Kv;
 use crate::parts;
 
-/// The number of rows that are passed from one thread to the other at a time.
-const BATCH_ROWS: usize = 256;
+/// The number of pages that may wait to be decoded.
+const WAITING_PAGES_MAX: usize = 32;
 
-/// The number of batches that may wait to be decoded.
-const WAITING_BATCHES_MAX: usize = 8;
+type EncodedRows = Vec<(RowKey, Bytes)>;
 
-type EncodedRows = Vec<(RowKey, Vec<u8>)>;
-
-/// Returns the rows of a generation in key order, except those that are only on disk.
-pub(super) fn read_rows(kv: &dyn Kv, generation: u32) -> io::Result<Vec<(RowKey, Row)>> {
+/// Returns the rows in key order, except those that are only on disk.
+pub(super) fn read_rows(kv: &dyn Kv, header: &RowsHeader) -> io::Result<(Vec<(RowKey, Row)>, JournalSize)> {
     std::thread::scope(|scope| {
-        let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
+        let (sender, pages) = sync_channel(WAITING_PAGES_MAX);
         let builder = std::thread::Builder::new().name("load".to_owned());
-        let reader = builder.spawn_scoped(scope, move || send_rows(kv, generation, &sender))?;
-        let (mut rows, mut interner) = (Vec::new(), StringInterner::default());
-        for (key, bytes) in batches.into_iter().flatten() {
+        let reader = builder.spawn_scoped(scope, move || send_rows(kv, header, &sender))?;
+        let (mut rows, mut interner) = (Vec::new(), Interner::default());
+        for (key, bytes) in pages.into_iter().flatten() {
             let mut row = decode(EnvelopeKind::Row, &bytes)?;
             interner.intern_row(&mut row);
             rows.push((key, row));
         }
-        reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        Ok(rows)
+        let size = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        rows.sort_by(|(first, _), (second, _)| RowKey::cmp(first, second));
+        Ok((rows, size))
     })
 }
 
-/// Sends the encoded rows. Fails if the receiver has given up.
-fn send_rows(kv: &dyn Kv, generation: u32, sender: &SyncSender<EncodedRows>) -> io::Result<()> {
-    let send = |batch| sender.send(batch).map_err(io::Error::other);
-    let prefix = generation_key(generation);
-    let end = generation.checked_add(1).map_or_else(|| vec![ROWS_PREFIX + 1], generation_key);
-    let mut batch = Vec::new();
-    for (from, to) in in_memory_ranges(&prefix, end) {
-        parts::walk(kv, &from, &to, |kv_key, value| {
-            let key = RowKey::from_bytes(kv_key.get(prefix.len()..).unwrap_or_default())
-                .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key"))?;
-            batch.push((key, value));
-            if batch.len() == BATCH_ROWS {
-                send(std::mem::take(&mut batch))?;
+/// Sends the newest version of each row, so that no replaced one is decoded. Fails if the receiver has given up.
+fn send_rows(kv: &dyn Kv, header: &RowsHeader, sender: &SyncSender<EncodedRows>) -> io::Result<JournalSize> {
+    let (mut seen, mut size) = (HashSet::new(), JournalSize::default());
+    for position in (header.first.max(1)..=header.last).rev() {
+        let damaged =
+            |what| io::Error::new(io::ErrorKind::InvalidData, format!("position {position} of the rows {what}"));
+        let [from, to] = [position, position + 1].map(|position| position_key(header.generation, position));
+        let total_before = size.total;
+        parts::walk(kv, &from, &to, |_, page| {
+            size.total += page.len() + PAGE_OVERHEAD_BYTES;
+            let page = Bytes::from(page);
+            let (mut rest, mut rows) = (&page[..], Vec::new());
+            while !rest.is_empty() {
+                let (key, row) = take_row(&mut rest).ok_or_else(|| damaged("has an incomplete row"))?;
+                let decoded_key = RowKey::from_bytes(key).ok_or_else(|| damaged("has an unknown key"))?;
+                if seen.insert(decoded_key.clone()) && !row.is_empty() {
+                    size.live += key.len() + row.len();
+                    rows.push((decoded_key, page.slice_ref(row)));
+                }
             }
-            Ok(true)
+            sender.send(rows).map(|()| true).map_err(io::Error::other)
         })?;
+        if size.total == total_before {
+            return Err(damaged("is missing"));
+        }
     }
-    send(batch)
+    Ok(size)
 }

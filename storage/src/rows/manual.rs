@@ -6,7 +6,8 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-use super::{Rows, Shared, read_header, remove_other_generations};
+use super::journal::{Journal, JournalSize, RowsHeader};
+use super::{Rows, Shared, remove_other_generations};
 use crate::disk::Disk;
 use crate::flush::Flusher;
 use crate::kv::{FatalErrorHandler, Kv};
@@ -22,7 +23,7 @@ impl Rows {
         disk: Option<Disk>,
         on_fatal_error: FatalErrorHandler,
     ) -> io::Result<Arc<Self>> {
-        let header = read_header(&*kv)?;
+        let header = RowsHeader::read(&*kv)?;
         remove_other_generations(&*kv, header.generation)?;
         let shared = Arc::new(Shared {
             kv,
@@ -31,8 +32,8 @@ impl Rows {
             on_fatal_error,
             pending: Mutex::default(),
             wake: Condvar::new(),
-            generation: Mutex::new(header.generation),
             durable: watch::Sender::new(header.applied.index()),
+            journal: Mutex::new(Journal::new(header, JournalSize::default())),
         });
         Ok(Arc::new(Self { shared }))
     }

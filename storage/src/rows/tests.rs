@@ -1,5 +1,7 @@
 //! Tests of the row writer: segments, reads of unwritten rows, and write failures.
 
+mod checkpoints;
+
 use std::sync::mpsc::sync_channel;
 
 use ampora_raft::fleet::{Applied, Fleet};
@@ -55,7 +57,7 @@ impl Fixture {
             self.rows.shared.wake.notify_one();
             std::thread::yield_now();
         }
-        drop(self.rows.shared.generation.lock());
+        drop(self.rows.shared.journal.lock());
         self.rows.shared.flusher.wait().unwrap();
     }
 
@@ -110,7 +112,7 @@ fn create_large_rows(fixture: &mut Fixture) -> Vec<RowKey> {
 fn large_rows_of_many_entries_are_written_in_several_batches() {
     let mut fixture = start_fixture(&CrashKv::default(), ignore_errors());
     let keys = create_large_rows(&mut fixture);
-    let writer_is_held = fixture.rows.shared.generation.lock();
+    let writer_is_held = fixture.rows.shared.journal.lock();
     for key in keys {
         fixture.stage(vec![key], Vec::new());
     }

@@ -11,7 +11,7 @@ use ampora_raft::effect::Effect;
 use ampora_raft::proposal::{Initialize, Proposal};
 use ampora_storage::codec::EnvelopeKind;
 use ampora_storage::flush::{Flusher, untimed};
-use ampora_storage::kv::{CrashKv, Kv};
+use ampora_storage::kv::{CrashKv, Kv, Op};
 use ampora_storage::log::Log;
 use ampora_storage::parts;
 use ampora_storage::rows::Rows;
@@ -26,6 +26,9 @@ use super::{check_bytes, check_coverage};
 const FILE: &str = "log.txt";
 
 const KINDS: [&str; 5] = ["entry", "vote", "log_id", "applied", "row"];
+
+/// The first page of the journal. Rows have a test file of their own, so one page with one row is enough here.
+const PAGE_KEY: &[u8] = b"r\0\0\0\0\xff\0\0\0\0\0\0\0\x01\0\0\0\0";
 
 fn kind_name(kind: EnvelopeKind) -> &'static str {
     match kind {
@@ -65,7 +68,8 @@ fn entries() -> Vec<EntryOf<TypeConfig>> {
 
 async fn write_samples(kv: &Arc<dyn Kv>) {
     let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
+    // Without a thread, all entries share one segment.
+    let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
     let mut log = Log::new(kv.clone(), flusher);
     let vote = VoteOf::<TypeConfig>::new(3, 1);
     log.save_vote(&vote).await.unwrap();
@@ -74,7 +78,7 @@ async fn write_samples(kv: &Arc<dyn Kv>) {
     let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).unwrap();
     let items = entries().into_iter().map(|entry| Ok((entry, None)));
     machine.apply(futures_util::stream::iter(items)).await.unwrap();
-    rows.wait_durable(302).await.unwrap();
+    rows.write_once();
 }
 
 #[test]
@@ -83,8 +87,6 @@ fn the_log_format_is_unchanged() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, write_samples(&kv)));
     let entry_key = |index: u64| [b"l".to_vec(), index.to_be_bytes().to_vec()].concat();
-    // rows have a test file of their own, so one sample with its key is enough here
-    let row_key = [b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat();
     let samples = [
         (EnvelopeKind::LogEntry, "membership", entry_key(300)),
         (EnvelopeKind::LogEntry, "blank", entry_key(301)),
@@ -92,7 +94,7 @@ fn the_log_format_is_unchanged() {
         (EnvelopeKind::Vote, "1", b"m:vote".to_vec()),
         (EnvelopeKind::LogId, "committed", b"m:committed".to_vec()),
         (EnvelopeKind::Applied, "head", b"m:applied".to_vec()),
-        (EnvelopeKind::Row, "meta", row_key),
+        (EnvelopeKind::Row, "page", PAGE_KEY.to_vec()),
     ];
     let mut names = Vec::new();
     for (envelope_kind, name, key) in samples {
@@ -103,6 +105,16 @@ fn the_log_format_is_unchanged() {
     }
     check_coverage(FILE, &KINDS, &names);
     check_recorded_store();
+}
+
+/// Another version of the compressor may choose other bytes, so these are only read.
+#[test]
+fn a_compressed_value_stays_readable() {
+    let (kv, value) = (CrashKv::default(), b"ab".repeat(200));
+    let block = b"\x2fab\x02\x00\xff\x76\x60ababab";
+    let stored = [&b"\x80\x01\0\0\x01\x90"[..], &crc32c::crc32c(&value).to_be_bytes(), block].concat();
+    kv.batch(vec![Op::Put(b"key\0\0".to_vec(), stored)]).unwrap();
+    assert_eq!(parts::get(&kv, b"key").unwrap(), Some(value));
 }
 
 /// Opens a store that consists of the recorded bytes, and reads its state.
@@ -120,7 +132,7 @@ fn check_recorded_store() {
     put(b"m:vote", "vote.1");
     put(b"m:committed", "log_id.committed");
     put(b"m:applied", "applied.head");
-    put(&[b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat(), "row.meta");
+    put(PAGE_KEY, "row.page");
     kv.batch(ops).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, async {

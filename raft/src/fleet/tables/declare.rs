@@ -27,7 +27,7 @@ macro_rules! tables {
         }
 
         /// The key of a row.
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         pub enum RowKey {
             $($(#[$doc])+ $variant $(($($key),+))?,)+
         }
