@@ -1,7 +1,7 @@
 # `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them.
 # See docs/internals/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble soak hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble soak hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
@@ -59,13 +59,6 @@ fix: web-tools
 	AMPORA_REWRITE=1 cargo test --test conformance
 	$(NPM) run format
 	$(NPM) run types
-
-# Removes the build output of this repository's crates, and keeps that of dependencies.
-clean:
-	cargo clean --workspace
-	cargo clean --workspace --release
-	CARGO_TARGET_DIR=$(TARGET)/sim cargo clean --workspace --profile sim
-	rm -rf $(TARGET)/tmp
 
 test-build: setup-test web-tools
 	tests/interop/build.sh

@@ -27,6 +27,9 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - run: .ci/run
+        env:
+          # Incremental builds would not fit into the cache.
+          CARGO_INCREMENTAL: "0"
       - name: Keep the screenshots and logs of failed browser tests
         if: failure()
         uses: actions/upload-artifact@v4
