@@ -112,11 +112,13 @@ impl Assign {
     /// phase, and the other costs since the start of the node.
     async fn cost(&self, server: &Server, database_url: Option<&str>, cpu_before: f64) -> anyhow::Result<Value> {
         server.wait_until_quiet().await?;
-        let mut postgres_bytes = None;
+        let (mut postgres_bytes, mut latest_bytes) = (None, None);
         if let Some(url) = database_url {
             wait_for_export(server).await?;
-            let size = postgres::sql_at(url, "SELECT pg_database_size(current_database())");
-            postgres_bytes = Some(size.trim().parse::<usize>()? / self.agents);
+            let per_agent = |sql| postgres::sql_at(url, sql).trim().parse().map(|bytes: usize| bytes / self.agents);
+            postgres_bytes = Some(per_agent("SELECT pg_database_size(current_database())")?);
+            // This table has one row for each agent. A vacuum makes the space of replaced rows usable again.
+            latest_bytes = Some(per_agent("SELECT pg_total_relation_size('agent_latest')")?);
         }
         Ok(json!({
             "processor_seconds": server.cpu_seconds()? - cpu_before,
@@ -124,6 +126,7 @@ impl Assign {
             "peak_memory_bytes": server.peak_memory(),
             "disk_bytes_per_agent": server.disk()? / u64::try_from(self.agents)?,
             "postgres_bytes_per_agent": postgres_bytes,
+            "of_which_latest_state": latest_bytes,
             "history_events_dropped": server.dropped_events().await?,
         }))
     }

@@ -60,8 +60,8 @@ struct BodyWriter {
     unchecked_bytes: Mutex<usize>,
     backlog: Mutex<Backlog>,
     tracker: Mutex<BodyTracker>,
-    /// The bases of effective configurations, by scope and [shape](scope::shape).
-    bases: Mutex<Bases<(BodyScope, u64)>>,
+    /// The bases of effective configurations, by scope and shape.
+    bases: Mutex<Bases<(BodyScope, scope::Shape)>>,
 }
 
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@
 
 mod schedule;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use ampora_base::net::limits::Consumer;
 use ampora_raft::ids::InstanceUid;
@@ -23,14 +23,14 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 /// The updates waiting to be proposed: at most one per agent of this node.
 #[derive(Debug, Default)]
 pub struct PendingReports {
-    pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
+    pending: HashMap<InstanceUid, Box<PendingUpdate>>,
     /// The agents with a pending update that is not held.
     due: Schedule,
-    last_proposed: BTreeMap<InstanceUid, LastProposed>,
+    last_proposed: HashMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until this node's claim of them is granted or has failed.
-    held: BTreeSet<InstanceUid>,
+    held: HashSet<InstanceUid>,
     /// The number of proposed but uncommitted updates per agent.
-    in_flight: BTreeMap<InstanceUid, u32>,
+    in_flight: HashMap<InstanceUid, u32>,
 }
 
 #[derive(Debug)]
@@ -80,8 +80,9 @@ impl PendingReports {
     ) {
         // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
         // hide how long it has been waiting.
-        let earliest = self.pending.get(&uid).map_or(now, |earlier| earlier.due_at.min(now));
-        let (failed, unhealthy, update) = match self.pending.remove(&uid) {
+        let earlier = self.pending.remove(&uid);
+        let earliest = earlier.as_ref().map_or(now, |earlier| earlier.due_at.min(now));
+        let (failed, unhealthy, update) = match earlier {
             Some(earlier) => {
                 self.due.remove(earlier.due_at, uid);
                 let overwritten = overwritten_failure(&earlier.update, &update);
@@ -211,6 +212,13 @@ impl PendingReports {
     /// Resets the throttling of an agent whose session has ended.
     pub fn reset_throttling(&mut self, uid: InstanceUid) {
         self.last_proposed.remove(&uid);
+    }
+
+    /// Frees the memory of agents whose next update no longer has to wait.
+    pub fn forget_quiet_agents(&mut self, now: BootTime) {
+        self.last_proposed.retain(|uid, last| now < last.at + TEXT_INTERVAL_MS || self.in_flight.contains_key(uid));
+        self.last_proposed.shrink_to(2 * self.last_proposed.len());
+        self.pending.shrink_to(2 * self.pending.len());
     }
 
     /// Whether no update is pending or in flight.

@@ -1,6 +1,5 @@
 //! Periodically deletes the large agent reports (bodies) that no agent record refers to.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -36,9 +35,12 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let sweep_task = server.tasks.spawn_blocking(move || {
             let mut referenced = referenced_bodies(&view.fleet);
             referenced.extend(task_server.known_components.bodies());
+            // An old view keeps every record alive that has been replaced since.
+            drop(view);
+            referenced.sort_unstable();
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_served_here = |uid| task_server.registry.get(uid).is_some();
-            let is_referenced = |hash| referenced.contains(&hash);
+            let is_referenced = |hash| referenced.binary_search(&hash).is_ok();
             let bodies = &task_server.bodies;
             bodies.sweep(BODIES_BYTES_MAX, older_than, is_referenced, is_served_here)
         });
@@ -56,8 +58,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Returns the bodies that records refer to.
-fn referenced_bodies(fleet: &Fleet) -> BTreeSet<BodyHash> {
-    let mut referenced = BTreeSet::new();
+fn referenced_bodies(fleet: &Fleet) -> Vec<BodyHash> {
+    let mut referenced = Vec::new();
     for agent in fleet.agent_records(None) {
         referenced.extend(agent.effective);
         referenced.extend(agent.components);

@@ -50,6 +50,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         if until_sweep.is_zero() {
             release_silent_polling_agents(&server);
             abandon_stranded_instructions(&server);
+            server.batches.forget_quiet_agents(server.clock.boot_time());
             until_sweep = pause_after_scan(SWEEP_INTERVAL, server.registry.count());
         }
         if ticks.is_multiple_of(TICKS_PER_ADJUSTMENT) {

@@ -40,6 +40,13 @@ fn has_no_fault(tree: &wire::ComponentHealth) -> bool {
         && tree.component_health_map.values().all(has_no_fault)
 }
 
+/// The first field of a `ComponentHealth` message. Decoding it skips the tree.
+#[derive(Message)]
+struct HealthRoot {
+    #[prost(bool, tag = "1")]
+    healthy: bool,
+}
+
 /// The agents that are starting.
 #[derive(Debug, Default)]
 pub(super) struct Startups {
@@ -79,7 +86,7 @@ impl Startups {
                 (deadline, pending.at) = (first_deadline, earlier.at);
             } else if let AgentEvent::Health(health) = &pending.event
                 && is_same_session
-                && wire::ComponentHealth::decode(health.clone()).is_ok_and(|tree| tree.healthy)
+                && HealthRoot::decode(&health[..]).is_ok_and(|root| root.healthy)
             {
                 let startup_ms = pending.at.as_ms().saturating_sub(earlier.at.as_ms());
                 pending.event = AgentEvent::Started { health: health.clone(), startup_ms };

@@ -84,6 +84,11 @@ impl<S> FrameReader<S> {
         self.message_bytes = 0;
     }
 
+    /// Returns the number of bytes that were read ahead.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.read_ahead.len()
+    }
+
     /// Whether a complete final frame is buffered, so that the next read will not block.
     pub(super) fn has_buffered_frame(&self) -> bool {
         let header = &self.read_ahead[..self.read_ahead.len().min(HEADER_BYTES_MAX)];

@@ -17,8 +17,10 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::frame_reader::FrameReader;
 
-/// The initial size of the library's read buffer. It is small because [`FrameReader`] does the buffering.
-const READ_BUFFER_BYTES: usize = 256;
+/// The smallest and the largest number of bytes that the library reads at a time. In between, it reads as many as have
+/// arrived, so a client that has sent little holds little memory. A fragment of opamp-go has 4 KiB.
+const READ_BYTES_MIN: usize = 256;
+const READ_BYTES_MAX: usize = 5 * 1024;
 
 /// The server's end of a WebSocket.
 pub(super) struct WebSocket<S> {
@@ -87,7 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
     ) -> (&'a mut WebSocketContext, LibraryStream<'a, 'b, S>) {
         let library = self.library.get_or_insert_with(|| {
             let config = WebSocketConfig::default()
-                .read_buffer_size(READ_BUFFER_BYTES)
+                .read_buffer_size(self.reader.buffered_bytes().clamp(READ_BYTES_MIN, READ_BYTES_MAX))
                 .max_message_size(Some(self.message_bytes_max))
                 .max_frame_size(Some(self.message_bytes_max));
             Box::new(WebSocketContext::new(Role::Server, Some(config)))

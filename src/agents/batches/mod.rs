@@ -236,6 +236,11 @@ impl Batcher {
         self.queue.lock().limiter.set_agent_count(agents);
     }
 
+    /// See [`PendingReports::forget_quiet_agents`].
+    pub(super) fn forget_quiet_agents(&self, now: BootTime) {
+        self.queue.lock().reports.forget_quiet_agents(now);
+    }
+
     /// Returns whether a claim is queued or in flight.
     pub(super) fn has_claims(&self) -> bool {
         self.queue.lock().reports.has_holds()

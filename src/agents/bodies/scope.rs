@@ -3,9 +3,6 @@
 use std::sync::Arc;
 
 use ampora_base::net::limits::Consumer;
-use ampora_proto::frame::digest;
-use ampora_view::reported;
-use bytes::Bytes;
 
 /// The agents of one token and one team. Agents without a token are divided by their network instead.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -16,18 +13,11 @@ pub struct BodyScope {
     pub team: Option<Arc<str>>,
 }
 
-/// Hashes the *shape* of an encoded `EffectiveConfig` message: the names of its files, and each line up to its first
-/// colon. Configurations of one shape usually differ only in a few values. A collision only costs space.
-pub(super) fn shape(body: &Bytes) -> u64 {
-    let mix = |hash: u64, bytes: &[u8]| hash.rotate_left(5).wrapping_mul(31).wrapping_add(digest(bytes));
-    let mut hash = 0;
-    for (name, file) in reported::files(body.clone()).unwrap_or_default() {
-        hash = mix(hash, name.as_bytes());
-        let mut rest = &file.body[..];
-        while let Some(end) = memchr::memchr(b'\n', rest) {
-            hash = mix(hash, &rest[..memchr::memchr(b':', &rest[..end]).unwrap_or(0)]);
-            rest = &rest[end + 1..];
-        }
-    }
-    hash
+/// The *shape* of an effective configuration: its numbers of lines and of colons. Configurations of one scope and shape
+/// usually differ only in a few values. If they do not, they are stored whole.
+pub(super) type Shape = [usize; 2];
+
+/// Returns the shape of an encoded `EffectiveConfig` message.
+pub(super) fn shape(body: &[u8]) -> Shape {
+    [b'\n', b':'].map(|byte| memchr::memchr_iter(byte, body).count())
 }

@@ -254,3 +254,19 @@ fn pipelines_that_were_reported_before_an_offer_are_dropped() {
     assert_eq!(merge(report(), offer()).pipelines, None);
     assert_eq!(merge(merge(offer(), report()), AgentUpdate::default()).pipelines, pipelines);
 }
+
+#[test]
+fn an_agent_is_forgotten_only_once_nothing_throttles_it() {
+    for (is_committed, now_ms, is_kept) in
+        [(true, TEXT_INTERVAL_MS - 1, true), (false, TEXT_INTERVAL_MS, true), (true, TEXT_INTERVAL_MS, false)]
+    {
+        let mut reports = PendingReports::default();
+        reports.add(UID, consumer(), health_update(health(false, "")), Some(&record()), BootTime::ZERO);
+        reports.take_next_due(BootTime::ZERO).unwrap();
+        if is_committed {
+            reports.mark_committed(UID);
+        }
+        reports.forget_quiet_agents(BootTime::from_ms(now_ms));
+        assert_eq!(reports.last_proposed.contains_key(&UID), is_kept, "{is_committed} {now_ms}");
+    }
+}

@@ -32,7 +32,7 @@ const RESOURCES: &[Resource] = &[
         name: "agents",
         unit: CapacityUnit::Agents,
         knob: "agents.max",
-        advice: "Raise it, or lower agents.forget_after_seconds.",
+        advice: "Raise it, at up to 3 kB of memory per agent, or lower agents.forget_after_seconds.",
     },
     Resource {
         name: "memory",

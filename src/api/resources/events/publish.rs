@@ -1,6 +1,7 @@
 //! The task that publishes a batch of events once per `live.coalesce_ms`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
 use ampora_live::index::AgentIndex;
@@ -15,6 +16,11 @@ use crate::Api;
 use crate::http::blocking::blocking;
 use crate::http::problem::Problem;
 use crate::resources::agents::faults::FaultCache;
+
+/// The pause after a batch, as a multiple of the time that it took. While very many agents change, larger batches
+/// copy less of the index, and leave the processor to the agents.
+const PAUSE_FACTOR: u64 = 3;
+const PAUSE_MS_MAX: u64 = 2_000;
 
 /// Distributes a node's events to its open streams. Each team has a bus of its own.
 #[derive(Default)]
@@ -57,9 +63,12 @@ impl Api {
         let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+            let began_at = self.backend.now().boot_time;
             if let Err(problem) = self.publish().await {
                 tracing::error!(?problem, "cannot publish events");
             }
+            let pause_ms = (PAUSE_FACTOR * self.backend.now().boot_time.ms_since(began_at)).min(PAUSE_MS_MAX);
+            stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(pause_ms))).await;
         }
     }
 
