@@ -92,6 +92,8 @@ pub enum OwnershipAction {
     SettleClaim,
     /// Record the start of the session, and start sending offers and instructions.
     Begin(Fence),
+    /// Record the start of a session whose agent has already left.
+    RecordConnect(Fence),
     /// Record in history that the agent has disconnected.
     RecordDisconnect(Fence, ReleaseReason),
     /// Record in history that a log entry has ended the session.
@@ -243,6 +245,11 @@ impl Ownership {
             self.settle_claim(actions);
             self.phase = Phase::Owned(grant.fence);
         } else {
+            if grant.reported {
+                // The claim has put the first report into the fleet, so history would not take it for new later.
+                actions.push(Action::RecordConnect(grant.fence));
+                actions.push(Action::RecordDisconnect(grant.fence, ReleaseReason::Lost));
+            }
             self.settle_claim(actions);
             actions.push(Action::Release(grant.fence, ReleaseReason::Lost));
         }

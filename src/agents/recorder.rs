@@ -8,8 +8,8 @@
 //!
 //! Every event carries the fence of its session, a number that grows with each new owner. The fence is unknown while
 //! this node's claim of the agent is pending, so its reports are held back. Held reports are recorded
-//! after the start of the session, with their original times. If the agent disconnects first, they are dropped and the
-//! agent's full state is requested later.
+//! after the start of the session, with their original times. If the agent disconnects first, only those that
+//! the claim has put into the fleet are recorded, and the agent's full state is requested later.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
@@ -55,6 +55,8 @@ struct HeldReport {
     hashes: ReportHashes,
     at: WallTime,
     event: AgentEvent,
+    /// Whether the agent has disconnected since. The report then reaches the fleet only if it is part of the claim.
+    is_discarded: bool,
     /// The memory reserved in the history queue.
     _reservation: EventReservation,
 }
@@ -73,6 +75,12 @@ impl LastReported {
     /// Resets the baseline to the fleet record and drops held reports.
     pub fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    /// Resets the baseline to the fleet record, and notes that the held reports will not be proposed.
+    pub fn discard_held(&mut self) {
+        self.reset_baseline();
+        self.held.iter_mut().flat_map(|reports| reports.iter_mut()).for_each(|report| report.is_discarded = true);
     }
 
     /// Resets the baseline to the fleet record.
@@ -94,14 +102,14 @@ impl LastReported {
         };
         match baseline.replace(hashes.full) {
             Some(previous) => previous != hashes.full,
-            None => record.is_none_or(|record| summary_hash(record, hashes.kind) != hashes.summary),
+            None => !hashes.is_in(record),
         }
     }
 
     /// Whether the report equals the last one of its kind.
     fn is_repeated(&self, hashes: ReportHashes) -> bool {
         let held = self.held.iter().flat_map(|reports| reports.iter());
-        let held_hashes = held.map(|report| report.hashes);
+        let held_hashes = held.filter(|report| !report.is_discarded).map(|report| report.hashes);
         let last_held = held_hashes.rev().find(|held| held.kind == hashes.kind);
         let recorded = || self.baselines.get(index_of(hashes.kind)?).copied().flatten();
         last_held.map(|held| held.full).or_else(recorded) == Some(hashes.full)
@@ -147,7 +155,8 @@ pub(super) fn record_connected(
     record_event(server, uid, fence, at, AgentEvent::Connected { transport });
     let held = state.last_reported.held.take();
     for report in held.into_iter().flat_map(|reports| *reports) {
-        if state.last_reported.replace_baseline(report.hashes, record) {
+        let is_lost = report.is_discarded && !report.hashes.is_in(record);
+        if !is_lost && state.last_reported.replace_baseline(report.hashes, record) {
             record_event(server, uid, fence, report.at, report.event);
         }
     }
@@ -213,7 +222,13 @@ pub(super) fn record_report(
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
                 if let Some(reservation) = server.history.reserve(&event) {
-                    state.last_reported.hold(HeldReport { hashes, at, event, _reservation: reservation });
+                    state.last_reported.hold(HeldReport {
+                        hashes,
+                        at,
+                        event,
+                        is_discarded: false,
+                        _reservation: reservation,
+                    });
                 }
             }
         };
@@ -276,6 +291,11 @@ fn record_description(
 }
 
 impl ReportHashes {
+    /// Whether the fleet record has this report.
+    fn is_in(self, record: Option<&AgentRecord>) -> bool {
+        record.is_some_and(|record| summary_hash(record, self.kind) == self.summary)
+    }
+
     fn new(kind: EventKind, full: u64, summary: u64) -> Self {
         Self { kind, full: NonZeroU64::new(full).unwrap_or(NonZeroU64::MIN), summary }
     }

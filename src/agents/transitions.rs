@@ -48,6 +48,10 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             server.batches.finish_claim(uid, record);
         }
         Action::Begin(fence) => begin_session(server, uid, state, fence),
+        Action::RecordConnect(fence) => {
+            let view = server.consensus.view();
+            recorder::record_connected(server, uid, state, fence, view.fleet.agent_record(uid).map(|record| &**record));
+        }
         Action::RecordDisconnect(fence, reason) => {
             let reason = DisconnectReason::from_release(reason, server.proposer.node);
             recorder::record_disconnected(server, uid, state, fence, reason);
@@ -81,7 +85,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             }
         }
         Action::DiscardReports => {
-            state.last_reported.clear();
+            state.last_reported.discard_held();
             if server.batches.discard_pending_report(uid) {
                 state.session.request_full_state();
             }

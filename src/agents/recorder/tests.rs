@@ -275,7 +275,7 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
 }
 
 #[test]
-fn held_reports_are_dropped_on_disconnect() {
+fn history_has_only_the_first_report_of_an_agent_that_leaves_during_its_claim() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
@@ -286,7 +286,6 @@ fn held_reports_are_dropped_on_disconnect() {
         assert!(server.history.reserved_bytes() > 0);
         let registered_agent = server.registry.get(agent.uid).unwrap();
         transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
-        assert_eq!(server.history.reserved_bytes(), 0);
         server.batches.set_paused(false);
         let is_released = || {
             let view = nodes.consensus.view();
@@ -294,7 +293,8 @@ fn held_reports_are_dropped_on_disconnect() {
             record.is_some_and(|record| record.released.is_some())
         };
         until(is_released).await;
-        assert_eq!(take_kinds(server), []);
+        assert_eq!(take_kinds(server), [EventKind::Connected, EventKind::Description, EventKind::Disconnected]);
+        assert_eq!(server.history.reserved_bytes(), 0);
     });
 }
 
