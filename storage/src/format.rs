@@ -12,7 +12,7 @@ use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 /// The text with which the file starts.
 const PREFIX: &str = "ampora data";
 
-/// The highest number in a file of the retired format, which lacks the word `level`.
+/// The highest number in a file of the retired format, which lacks the words `feature level`.
 const RETIRED_MAX: u16 = 5;
 
 /// Temporary name of the file while it is written.
@@ -45,9 +45,9 @@ pub(crate) fn read(path: &Path) -> io::Result<Format> {
         let number = text.split(' ').next().and_then(|number| number.parse::<u16>().ok());
         number.is_some_and(|number| number <= max)
     };
-    Ok(match found.strip_prefix("level ") {
+    Ok(match found.strip_prefix("feature level ") {
         Some(level) if starts_within(level, FEATURE_LEVEL) => Format::Readable,
-        None if starts_within(found, RETIRED_MAX) => Format::Retired,
+        None if starts_within(found.trim_start_matches("level "), RETIRED_MAX) => Format::Retired,
         Some(_) | None => Format::Newer(found.to_owned()),
     })
 }
@@ -59,7 +59,7 @@ pub(crate) fn write(path: &Path, level: u16) -> io::Result<()> {
     let remark = first_version(level).map(|version| format!(" (needs ampora {version} or later)"));
     let temporary = path.join(FORMAT_TEMP_FILE);
     let mut file = File::create(&temporary)?;
-    file.write_all(format!("{PREFIX} level {level}{}\n", remark.unwrap_or_default()).as_bytes())?;
+    file.write_all(format!("{PREFIX} feature level {level}{}\n", remark.unwrap_or_default()).as_bytes())?;
     file.sync_all()?;
     std::fs::rename(&temporary, path.join("format"))?;
     File::open(path)?.sync_all()

@@ -240,7 +240,9 @@ pub fn walk(
 /// Returns bytes that cannot be compressed.
 #[cfg(test)]
 pub(crate) fn noise(bytes: usize) -> Vec<u8> {
-    (0_u32..).flat_map(|n| ampora_raft::ids::BodyHash::of(&n.to_be_bytes()).0).take(bytes).collect()
+    let mut noise = vec![0; bytes];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise);
+    noise
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::rows::{Row, RowKey};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::watch;
 
 use self::generations::remove_other_generations;
@@ -59,6 +59,8 @@ struct Shared {
     wake: Condvar,
     /// Locked while a segment or a snapshot is written.
     journal: Mutex<Journal>,
+    /// The generation in the header, for reads that should not wait for the journal. Locked while a snapshot is written.
+    generation: RwLock<u32>,
     /// The index of the last log entry whose rows are flushed.
     durable: watch::Sender<u64>,
 }
@@ -119,15 +121,15 @@ impl Rows {
         rows: impl Iterator<Item = io::Result<(RowKey, Row)>>,
     ) -> io::Result<()> {
         let shared = &*self.shared;
-        let mut journal = shared.journal.lock();
+        let (mut journal, mut generation) = (shared.journal.lock(), shared.generation.write());
         {
             let mut pending = shared.pending.lock();
             pending.segments.clear();
             pending.puts.clear();
             pending.bytes = 0;
         }
-        let next = journal.header.generation.wrapping_add(1);
-        remove_other_generations(&*shared.kv, journal.header.generation)?;
+        let next = generation.wrapping_add(1);
+        remove_other_generations(&*shared.kv, *generation)?;
         let header = RowsHeader { generation: next, applied: state.clone(), first: 1, last: 1 };
         let (mut pages, mut ops) = (Pages::new(&header), Vec::new());
         for row in rows {
@@ -146,6 +148,7 @@ impl Rows {
         shared.flusher.wait()?;
         header.write(&*shared.kv, Vec::new())?;
         shared.flusher.wait()?;
+        *generation = next;
         *journal = Journal::new(header, JournalSize { total: pages.bytes, live: pages.bytes });
         advance(&shared.durable, state.index());
         remove_other_generations(&*shared.kv, next)
@@ -225,6 +228,8 @@ impl Shared {
     }
 
     fn write_pending(&self, flush: bool) -> io::Result<()> {
+        // The last space of a disk is reserved for the log.
+        let has_space = || self.refusal().is_none();
         let mut written_index = None;
         // segments that arrive during this call are written by the next one
         let segment_count = self.pending.lock().segments.len();
@@ -234,7 +239,7 @@ impl Shared {
                 break;
             };
             self.write(&segment, &mut journal)?;
-            journal.compact(&*self.kv)?;
+            journal.compact(&*self.kv, has_space)?;
             let mut pending = self.pending.lock();
             pending.is_checkpoint_due = journal.is_checkpoint_due();
             pending.bytes = pending.bytes.saturating_sub(segment.bytes);
@@ -253,7 +258,7 @@ impl Shared {
                 }
             })?;
         }
-        while self.pending.lock().is_idle() && self.journal.lock().compact(&*self.kv)? {}
+        while self.pending.lock().is_idle() && self.journal.lock().compact(&*self.kv, has_space)? {}
         Ok(())
     }
 
@@ -275,8 +280,7 @@ impl Shared {
         if !ops.is_empty() {
             self.kv.batch(ops)?;
         }
-        // A checkpoint needs space before it frees any, and the last space of a disk is reserved for the log.
-        let fleet = segment.fleet.as_ref().filter(|_| journal.is_checkpoint_due() && self.refusal().is_none());
+        let fleet = segment.fleet.as_ref().filter(|_| journal.is_checkpoint_due());
         journal.append(&*self.kv, &segment.state, segment.dirty.iter(), fleet)
     }
 
@@ -384,8 +388,8 @@ impl RowStore for Rows {
         if let Some(put) = self.shared.pending.lock().puts.get(key) {
             return Ok(put.clone());
         }
-        let generation = self.shared.journal.lock().header.generation;
-        let bytes = parts::get(&*self.shared.kv, &row_key(generation, key))?;
+        let generation = self.shared.generation.read();
+        let bytes = parts::get(&*self.shared.kv, &row_key(*generation, key))?;
         bytes.map(|bytes| decode(EnvelopeKind::Row, &bytes)).transpose()
     }
 

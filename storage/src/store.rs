@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn a_directory_of_the_retired_format_is_refused_unchanged() {
-        for text in ["ampora data 1\n", "ampora data 5 (a remark)\n"] {
+        for text in ["ampora data 1\n", "ampora data 5 (a remark)\n", "ampora data level 1\n"] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::write(dir.path().join("format"), text).unwrap();
             let refused = Store::open(dir.path(), &StoreOptions::default()).unwrap_err().to_string();
@@ -418,7 +418,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
         let text = std::fs::read_to_string(dir.path().join("format")).unwrap();
-        assert_eq!(text, "ampora data level 1 (needs ampora 0.3.0 or later)\n");
+        assert_eq!(text, "ampora data feature level 1 (needs ampora 0.3.0 or later)\n");
         store.disk.raise_format(FEATURE_LEVEL).unwrap();
         check_version(dir.path()).unwrap();
         store.disk.raise_format(FEATURE_LEVEL + 1).unwrap();

@@ -17,7 +17,7 @@ use ampora_rest::problem::Code;
 use ampora_test_kit::{Node, Program, TIMEOUT, refusal, within};
 use rustix::io::Errno;
 
-use super::load::{assert_no_blobs, is_unanswered, upload};
+use super::load::{Body, assert_no_blobs, is_unanswered, upload};
 use super::mount::Mount;
 use crate::AMPORA;
 
@@ -98,9 +98,7 @@ impl Disk {
 }
 
 fn body(n: usize, bytes: usize) -> Vec<u8> {
-    let mut body = format!("n: {n}\ntext: ").into_bytes();
-    body.resize(bytes.max(body.len()), b'a');
-    body
+    Body { seed: n as u64, bytes }.text()
 }
 
 fn create_config(node: &Node, n: usize, bytes: usize) -> Result<Reply<CreatedVersion>, CallError> {

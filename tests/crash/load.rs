@@ -18,8 +18,8 @@ use rand::{Rng, SeedableRng};
 /// A configuration body that is generated from a seed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Body {
-    seed: u64,
-    bytes: usize,
+    pub(crate) seed: u64,
+    pub(crate) bytes: usize,
 }
 
 impl Body {

@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use ampora_rest::secrets::{PUT_SECRET, PutSecret};
 use ampora_rest::tokens::Role;
+use ampora_storage::kv::SledKv;
+use ampora_storage::parts;
 use ampora_test_kit::postgres::{Server, Version, sql_at};
 use ampora_test_kit::{Node, TIMEOUT, eventually, http_client, requests, send};
 
@@ -42,6 +45,19 @@ fn content(path: &Path) -> String {
         Ok(entries) => entries.flatten().map(|entry| content(&entry.path())).collect(),
         Err(_) => String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned(),
     }
+}
+
+/// Returns the log and the rows of a stopped node. In its files, they are compressed.
+fn stored_values(store: &Path) -> String {
+    let (kv, mut values) = (SledKv::open(store, Arc::new(|_| {})).unwrap(), Vec::new());
+    for (from, to) in [(b"l", b"m"), (b"r", b"s")] {
+        let walked = parts::walk(&kv, from, to, |_, value| {
+            values.extend(value);
+            Ok(true)
+        });
+        walked.unwrap();
+    }
+    String::from_utf8_lossy(&values).into_owned()
 }
 
 /// Returns the answers to all reads of the API, with and without `raw`.
@@ -112,6 +128,7 @@ fn a_secret_reaches_the_collector_and_nothing_else() {
         [("the backup", backup), ("the export", export), ("the data", node.data_dir())]
             .map(|(name, path)| (name, content(&path))),
     );
+    places.push(("the store", stored_values(&node.data_dir().join("store"))));
     for (place, text) in places {
         assert!(text.contains(REFERENCE), "{place} lacks the reference");
         assert_clean(place, &text);

@@ -35,7 +35,7 @@ pub(super) const PAGE_OVERHEAD_BYTES: usize = 4096;
 const SMALL_JOURNAL_BYTES: usize = 256 * 1024;
 
 /// The size of one step of a checkpoint. Appends to the log wait for a step.
-const STEP_BYTES: usize = 8 * PAGE_BYTES;
+const STEP_BYTES: usize = 4 * PAGE_BYTES;
 
 /// The stored header, which says what part of the store is valid.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -169,13 +169,16 @@ impl Journal {
     }
 
     /// Takes one step of removing obsolete pages, or of a checkpoint. Returns `false` if there was nothing to do.
-    pub(super) fn compact(&mut self, kv: &dyn Kv) -> io::Result<bool> {
+    ///
+    /// A checkpoint needs space before it frees any, so it waits unless `has_space`.
+    pub(super) fn compact(&mut self, kv: &dyn Kv, has_space: impl Fn() -> bool) -> io::Result<bool> {
         if self.has_obsolete_pages {
             let [from, to] = [0, self.header.first].map(|position| position_key(self.header.generation, position));
             self.has_obsolete_pages = remove_some(kv, &from, &to)?;
             return Ok(true);
         }
-        let Some(Checkpoint { position, pages, unwritten, replaced_bytes }) = &mut self.checkpoint else {
+        let checkpoint = self.checkpoint.as_mut().filter(|_| has_space());
+        let Some(Checkpoint { position, pages, unwritten, replaced_bytes }) = checkpoint else {
             return Ok(false);
         };
         let (mut ops, end_of_step) = (Vec::new(), pages.bytes + STEP_BYTES);

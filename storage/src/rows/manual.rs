@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::journal::{Journal, JournalSize, RowsHeader};
@@ -33,6 +33,7 @@ impl Rows {
             pending: Mutex::default(),
             wake: Condvar::new(),
             durable: watch::Sender::new(header.applied.index()),
+            generation: RwLock::new(header.generation),
             journal: Mutex::new(Journal::new(header, JournalSize::default())),
         });
         Ok(Arc::new(Self { shared }))

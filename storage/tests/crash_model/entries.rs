@@ -60,8 +60,13 @@ fn body_layout(n: u64) -> (u16, usize) {
 pub(crate) fn part(hash: ConfigHash, part: u16) -> Vec<u8> {
     let n = u64::from_be_bytes(hash.0[..8].try_into().unwrap_or_default());
     let (_, bytes) = body_layout(n);
-    let mut content = format!("{n}-{part} ").into_bytes().repeat(bytes / 4 + 1);
-    content.truncate(bytes);
+    noise(n << 16 | u64::from(part), bytes)
+}
+
+/// Returns bytes that the store cannot compress, so that it has to split them.
+fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let mut content = vec![0; bytes];
+    blake3::Hasher::new().update(&seed.to_be_bytes()).finalize_xof().fill(&mut content);
     content
 }
 
@@ -113,7 +118,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             action: Action::CustomMessage {
                 capability: "c".into(),
                 message_type: "t".into(),
-                data: vec![1; usize::try_from(rng.below(16_000)).unwrap_or(0)],
+                data: noise(n, usize::try_from(rng.below(16_000)).unwrap_or(0)),
             },
             target: Target::Agent(uid(n)),
             requires: 0,

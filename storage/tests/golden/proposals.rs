@@ -69,8 +69,13 @@ pub(crate) fn packages() -> PackageAggregate {
 pub(crate) const STATUSES: [ConfigStatus; 4] =
     [ConfigStatus::Unset, ConfigStatus::Applied, ConfigStatus::Applying, ConfigStatus::Failed];
 
-pub(crate) const REASONS: [ReleaseReason; 4] =
-    [ReleaseReason::Goodbye, ReleaseReason::Lost, ReleaseReason::Drained, ReleaseReason::OwnerDied];
+pub(crate) const REASONS: [ReleaseReason; 5] = [
+    ReleaseReason::Goodbye,
+    ReleaseReason::Lost,
+    ReleaseReason::Drained,
+    ReleaseReason::OwnerDied,
+    ReleaseReason::Revoked,
+];
 
 pub(crate) fn errors() -> [DeliveryError; 7] {
     [

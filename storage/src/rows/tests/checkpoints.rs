@@ -8,8 +8,12 @@ use crate::rows::keys::position_key;
 
 /// Returns a fixture that writes only on request, and never flushes.
 fn manual_fixture(kv: &CrashKv) -> Fixture {
+    fixture_on(kv, None)
+}
+
+fn fixture_on(kv: &CrashKv, disk: Option<Disk>) -> Fixture {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let rows = Rows::manual(kv.clone(), Flusher::manual(kv).0, None, Arc::new(|error| panic!("{error}"))).unwrap();
+    let rows = Rows::manual(kv.clone(), Flusher::manual(kv).0, disk, Arc::new(|error| panic!("{error}"))).unwrap();
     let loaded = rows.load().unwrap();
     Fixture { index: loaded.state.index(), fleet: Fleet::load(loaded.rows.into_iter()).unwrap(), rows }
 }
@@ -78,4 +82,18 @@ fn a_missing_position_is_an_error() {
     fixture.rows.write_once();
     generations::remove_some(&kv, &position_key(0, 2), &position_key(0, 3)).unwrap();
     assert_eq!(fixture.rows.load().unwrap_err().to_string(), "position 2 of the rows is missing");
+}
+
+#[test]
+fn a_checkpoint_waits_while_the_disk_is_full_and_ends_with_a_snapshot() {
+    let (kv, dir) = (CrashKv::default(), tempfile::tempdir().unwrap());
+    let mut fixture = fixture_on(&kv, Some(Disk::new(dir.path(), Some(u64::MAX))));
+    for _ in 0..100 {
+        fixture.change_team();
+        fixture.rows.write_once();
+    }
+    assert_eq!(fixture.header().first, 0);
+    fixture.rows.replace_all(&fixture.header().applied, fixture.fleet.rows().map(Ok)).unwrap();
+    while fixture.rows.shared.journal.lock().compact(&kv, || true).unwrap() {}
+    assert_eq!(manual_fixture(&kv).fleet, fixture.fleet);
 }
