@@ -90,7 +90,7 @@ impl SimulatedAgent {
             return (bad, Vec::new());
         }
         self.config_hash = offer.config_hash;
-        self.failure = (bad && profile == Profile::Refusing).then(|| refusal(&body));
+        self.failure = if profile == Profile::Refusing { refusal(&body) } else { None };
         let mut applying = self.sender.next_message();
         applying.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Applying));
         if self.failure.is_some() {
@@ -157,11 +157,15 @@ impl SimulatedAgent {
     }
 }
 
-/// Returns the error for a file with [`BAD_MARKER`].
-fn refusal(body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(body);
-    let stated = text.lines().find_map(|line| line.split_once(BAD_MARKER)?.1.strip_prefix(": "));
-    stated.map_or_else(|| format!("the configuration contains {BAD_MARKER}"), str::to_owned)
+/// Returns the error for a file with [`BAD_MARKER`], or with memory limits that a collector refuses.
+fn refusal(body: &[u8]) -> Option<String> {
+    if contains(body, BAD_MARKER) {
+        return Some(format!("the configuration contains {BAD_MARKER}"));
+    }
+    let config: serde_json::Value = yaml_serde::from_slice(body).ok()?;
+    let limit = |name: &str| config["processors"]["memory_limiter"][name].as_u64();
+    (limit("spike_limit_mib")? >= limit("limit_mib")?)
+        .then(|| "processors::memory_limiter: 'spike_limit_mib' must be smaller than 'limit_mib'".to_owned())
 }
 
 impl Agent for SimulatedAgent {
@@ -324,7 +328,8 @@ mod tests {
         assert!(report.agent_description.unwrap().identifying_attributes.contains(&version));
         let components = &report.health.unwrap().component_health_map["pipeline:logs"].component_health_map;
         assert!(components["receiver:otlp"].healthy && !components["exporter:otlp"].healthy);
-        assert_eq!(refusal(b"a: 1 # simulate-bad: too small\nb: 2\n"), "too small");
+        let file = |mib| format!("processors: {{memory_limiter: {{limit_mib: {mib}, spike_limit_mib: 128}}}}");
+        assert_eq!([128, 129].map(|mib| refusal(file(mib).as_bytes()).is_some()), [true, false]);
     }
 
     #[test]

@@ -32,8 +32,7 @@ pub enum Profile {
     Degraded,
 }
 
-/// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles. If a colon and a text follow it,
-/// that text is the error.
+/// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.
 pub const BAD_MARKER: &str = "simulate-bad";
 
 /// The marker of a configuration whose exporters all fail, while the agent applies it and stays healthy.

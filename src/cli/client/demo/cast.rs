@@ -43,7 +43,7 @@ pub(super) const PROD_NODES: Group = Group {
     agents: &[
         ("eu-west", 52, NEW, Profile::Idle),
         ("us-east", 40, OLDER, Profile::Idle),
-        ("ap-south", 8, OLDEST, Profile::Silent),
+        ("ap-south", 8, OLDEST, Profile::Idle),
     ],
 };
 

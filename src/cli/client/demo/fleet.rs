@@ -1,4 +1,4 @@
-//! Creates the fleet of the demo, and starts its three rollouts. The first waits for agents that never confirm, the
+//! Creates the fleet of the demo, and starts its three rollouts. The first waits for an operator halfway, the
 //! second is rejected by its agents, and the third loses data until the data gate pauses it.
 //!
 //! Like a real fleet, the demo fleet is created through OpAMP and the REST API.
@@ -12,7 +12,7 @@ use ampora_rest::flow::Telemetry;
 use ampora_rest::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_rest::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
 use ampora_rest::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
-use ampora_simulate::{BAD_MARKER, OwnMetrics, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{OwnMetrics, SimulatedFleet, SimulationPlan};
 
 use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES};
 use crate::CliError;
@@ -45,17 +45,14 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
         wait_for_rollout(client, group).await?;
     }
 
-    let shorter = format!("15s # {BAD_MARKER}: agents in ap-south never confirm this");
-    edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", &shorter).await?;
+    edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", "15s").await?;
     let stages = vec![
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
         NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
     ];
     start_rollout(client, &PROD_NODES, stages, OnGate::Rollback).await?;
 
-    let error = "processors::memory_limiter: 'spike_limit_mib' must be smaller than 'limit_mib'";
-    let lower = format!("64 # {BAD_MARKER}: {error}");
-    edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", &lower).await?;
+    edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", "64").await?;
     assign(client, &PROD_GATEWAYS, Pace::SlowStart).await?;
     Ok(agents)
 }

@@ -28,7 +28,7 @@ const SETTINGS: [&str; 6] = [
     "peer.listen=127.0.0.1:0",
     "node.drain_seconds=2",
     "log.level=error",
-    // With this long timeout, the staged rollout keeps waiting for the agents that never confirm.
+    // With this long timeout, the rollout to `staging` stays open, and shows the agents that crash.
     "rollout.confirm_timeout_seconds=86400",
 ];
 
