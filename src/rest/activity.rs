@@ -27,7 +27,7 @@ pub struct ActivityQuery {
     /// The exclusive end time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
     pub until: Option<String>,
-    /// A case-insensitive text in the actor, the action, the target or the message.
+    /// A case-insensitive text in the actor, the action, the target, the agent's name or the message.
     #[param(example = "prod")]
     pub text: Option<String>,
     pub limit: Option<String>,
@@ -53,6 +53,10 @@ pub struct Activity {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub after: Option<Value>,
+    /// The name of the agent that the entry concerns, while that agent is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub agent_name: Option<Arc<str>>,
     pub at: String,
     /// The state before the change. Only for admins.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,6 +9,8 @@ mod tests;
 use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AuditRecord, Role};
 use ampora_rest::activity::{Activity, ActivityList, ActivityQuery, LIST_ACTIVITY};
 use ampora_view::redact;
@@ -21,6 +23,7 @@ use crate::http::paging::PageRequest;
 use crate::http::problem::Problem;
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
+use crate::resources::agents::agent_name;
 use crate::resources::audit::{self, ScanStep};
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
@@ -93,7 +96,7 @@ async fn list(
         if end.is_some_and(|end| record.at >= end) {
             return ScanStep::Skip;
         }
-        let activity = describe(&record, is_admin);
+        let activity = describe(&view.fleet, &record, is_admin);
         if !matches_query(&activity, &query) {
             return ScanStep::Skip;
         }
@@ -104,7 +107,7 @@ async fn list(
     Ok(Json(ActivityList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
-fn describe(record: &AuditRecord, is_admin: bool) -> Activity {
+fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
     let mut events = EVENT_ACTIONS.iter();
     let event_names = events.find(|(audit_name, _)| **audit_name == *record.action);
     let redacted_state = |text: &str| {
@@ -115,9 +118,12 @@ fn describe(record: &AuditRecord, is_admin: bool) -> Activity {
     let after = redacted_state(&record.after);
     let message = event_names.and_then(|_| after["reason"].as_str());
     let message = message.map(str::to_owned);
+    let agent =
+        if record.action.starts_with("agent.") { Some(&*record.target) } else { after["target"]["agent"].as_str() };
     Activity {
         action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
         actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
+        agent_name: agent.and_then(|uid| agent_name(fleet, InstanceUid::parse_str(uid).ok()?)),
         at: rfc3339(record.at),
         before: is_admin.then(|| redacted_state(&record.before)),
         from: is_admin.then(|| Arc::clone(&record.from)),
@@ -132,8 +138,13 @@ fn matches_query(activity: &Activity, query: &ActivityQuery) -> bool {
     let actor = query.actor.as_deref();
     let kind = query.kind.as_deref();
     let action_kind = activity.action.split('.').next();
-    let texts =
-        [activity.actor.as_deref(), Some(&*activity.action), Some(&*activity.target), activity.message.as_deref()];
+    let texts = [
+        activity.actor.as_deref(),
+        Some(&*activity.action),
+        Some(&*activity.target),
+        activity.agent_name.as_deref(),
+        activity.message.as_deref(),
+    ];
     let has_text = |wanted: String| texts.iter().flatten().any(|text| text.to_lowercase().contains(&wanted));
     actor.is_none_or(|actor| activity.actor.as_deref() == Some(actor))
         && kind.is_none_or(|kind| action_kind == Some(kind))

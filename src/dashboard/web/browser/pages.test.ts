@@ -49,6 +49,20 @@ it('the overview needs less than 250 kB of scripts', async () => {
   expect(bytes).toBeLessThan(250_000)
 })
 
+it('the files of the demo have no marks for simulated agents', async () => {
+  for (const version of ['gateway@2', 'node-agent@2'])
+    expect(await node.run('configs', 'show', version)).not.toContain('simulate')
+})
+
+it('a group has the figures of `ampora flow` under the same names, and each destination on one line', async () => {
+  await open(tab, '/groups/prod-gateways')
+  const destination = tab.getByText('metrics.example.com:443')
+  expect((await destination.boundingBox())!.height).toBeLessThan(30)
+  const headings = await tab.locator('table', { has: destination }).locator('th').allTextContents()
+  const printed = await node.run('flow')
+  expect(headings.filter((heading) => !printed.includes(`${heading.toUpperCase()} `))).toEqual(['Outcome', 'To'])
+})
+
 it('a stopped rollout leads to its path in the flow, which the keyboard follows to a destination', async () => {
   await show(tab, node, VIEWS['rollout-data']!)
   await tab.getByRole('link', { name: 'Show in Flow' }).click()
@@ -101,6 +115,8 @@ it('labels, groups, configurations and tokens are changed and deleted', async ()
   await open(page, '/activity')
   await sees(page, 'changed the priority of prod-gateways')
   await sees(page, 'revoked API token deploy')
+  await open(page, '/activity?text=staging-node')
+  await sees(page, 'changed the labels of staging-node-us-east-0')
 })
 
 it('Ctrl-C stops the demo and removes its data', async () => {

@@ -1,12 +1,12 @@
-import { Checkbox, NativeSelect, NumberInput, Textarea, TextInput } from '@mantine/core'
+import { Button, Checkbox, NativeSelect, NumberInput, Textarea, TextInput } from '@mantine/core'
 import { useNavigate } from '@tanstack/react-router'
-import { useState } from 'react'
+import { useRef, useState } from 'react'
 import { putGroup } from '~/api/groups'
 import type { Group, PutGroup } from '~/api/types'
 import { APPROVALS } from '~/domain/approval'
 import { TELEMETRY_COST } from '~/domain/flow'
 import { agents, capitalize } from '~/domain/format'
-import { takenText } from '~/domain/group'
+import { redactVariables, takenText } from '~/domain/group'
 import { parsePairs, printPairs } from '~/domain/pairs'
 import dialog from '~/ui/Dialog.module.css'
 import { isName, NameInput } from '~/ui/NameInput'
@@ -26,6 +26,9 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [selector, setSelector] = useState(original?.selector ?? '')
   const [priority, setPriority] = useState(original?.priority ?? 0)
   const [variables, setVariables] = useState(originalVariables)
+  const redacted = printPairs(redactVariables(original?.variables ?? {}))
+  const [isRedacted, setIsRedacted] = useState(redacted !== originalVariables)
+  const variablesField = useRef<HTMLTextAreaElement>(null)
   const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const [approval, setApproval] = useState(original?.approval ?? 'none')
@@ -95,10 +98,22 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             description="One key=value per line. Configurations use them as ${ampora:key}. Every operator can read them, so store credentials as secrets."
             rows={2}
             resize="vertical"
-            value={variables}
+            ref={variablesField}
+            value={isRedacted ? redacted : variables}
+            readOnly={isRedacted}
             onChange={(event) => setVariables(event.currentTarget.value)}
             classNames={{ input: classes.code }}
           />
+          {isRedacted && (
+            <Button
+              onClick={() => {
+                setIsRedacted(false)
+                variablesField.current?.focus()
+              }}
+            >
+              Show and edit the values
+            </Button>
+          )}
           <NativeSelect
             label="Approval"
             description={APPROVALS[approval]?.description}

@@ -86,7 +86,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'secrets_key.create': () => 'created the secrets key',
   'secrets_key.export': () => 'exported the secrets key',
   'secrets_key.rotate': () => 'rotated the secrets key',
-  'dispatch.create': ({ after }) => dispatched(after),
+  'dispatch.create': dispatched,
   'dispatch.cancel': ({ target }) => `cancelled dispatch ${target}`,
   'rollout.start': ({ target, after }) => `started the rollout of ${runs(after) ?? 'a version'} to ${target}`,
   'rollout.advance': ({ target }) => `advanced the rollout of ${target}`,
@@ -160,11 +160,12 @@ const EVENTS: Record<string, { text: (target: string, entry: Activity) => string
   'agents.lost': { text: (target) => `${target} lost their connection at once`, tone: 'bad' },
 }
 
-function dispatched(after: unknown): string {
+function dispatched({ after, agent_name }: Activity): string {
   const { action, target } = (after ?? {}) as { action?: string; target?: { agent?: string; eligible?: number } }
   const recipients = target?.agent ? 1 : target?.eligible
   const what =
     action === 'push_config' ? 'pushed the configuration' : action === 'restart' ? 'sent a restart' : 'sent a dispatch'
+  if (agent_name) return `${what} to ${agent_name}`
   return `${what} to ${recipients ? `${recipients} ${recipients === 1 ? 'agent' : 'agents'}` : 'agents'}`
 }
 
@@ -174,7 +175,8 @@ const plain = ({ action, target }: Activity) => `${action.replaceAll(/[._]/g, ' 
 export function activityView(entry: Activity): { actor: string; text: string; tone: Tone } {
   const event = EVENTS[entry.action]
   if (event) return { actor: '', text: event.text(entry.target, entry), tone: event.tone }
-  return { actor: entry.actor ?? '', text: (CHANGES[entry.action] ?? plain)(entry), tone: 'off' }
+  const named = { ...entry, target: entry.agent_name ?? entry.target }
+  return { actor: entry.actor ?? '', text: (CHANGES[entry.action] ?? plain)(named), tone: 'off' }
 }
 
 /** Actions that a user often repeats for many agents. */

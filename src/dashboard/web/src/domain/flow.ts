@@ -45,7 +45,7 @@ export const FLOW_STATES = {
     icon: IconHelpCircle,
     about: 'Its metrics should arrive, but do not.',
   },
-  off: { label: 'Not asked', tone: 'off', icon: IconCircleDashed, about: 'Is not asked for its metrics.' },
+  off: { label: 'Off', tone: 'off', icon: IconCircleDashed, about: 'Is not asked for its metrics.' },
 } satisfies Record<FlowState, StateView>
 
 export const isStale = (at: string | null, now: number) => at !== null && now - Date.parse(at) > STALE_MS

@@ -30,7 +30,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
       <thead>
         <tr>
           <th>{heading}</th>
-          <th className={table.number}>Received</th>
+          <th className={table.number}>Accepted</th>
           <th className={classes.bar}>Outcome</th>
           <th className={table.number}>Filtered</th>
           <th className={table.number}>Failed</th>
@@ -53,7 +53,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
               </Toned>
               {rates.refused > 0 && <p className="quiet">{rate(rates.refused)} refused</p>}
             </td>
-            <td className={table.number} data-label="received">
+            <td className={table.number} data-label="accepted">
               {rate(rates.accepted)}
             </td>
             <td className={classes.bar}>

@@ -8,7 +8,7 @@ export type Outcome = 'sent' | 'filtered' | 'undelivered' | 'failed' | 'refused'
 /** The pattern of an outcome, for a legend. */
 export const Swatch = ({ of }: { of: Outcome }) => <i className={classes.swatch} data-outcome={of} />
 
-/** A stacked bar of the outcomes of the received items. */
+/** A stacked bar of the outcomes of the accepted items. */
 export function RatesBar({ rates }: { rates: Rates }) {
   const { sent, filtered, failed } = rates
   const parts = Object.entries({ sent, filtered, undelivered: balanceOf(rates).undelivered, failed }).filter(

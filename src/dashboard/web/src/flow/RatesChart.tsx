@@ -6,7 +6,7 @@ import { ITEMS } from '~/domain/flow'
 import { capitalize } from '~/domain/format'
 import { markersOf } from './markers'
 
-/** The received, sent and failed items of one signal over time. */
+/** The accepted, sent and failed items of one signal over time. */
 export function RatesChart({ series, signal }: { series: FlowSeries; signal: Signal }) {
   const times = timesOf(series)
   const of = (key: keyof Rates) => valuesOf(series, times, ({ signals }) => signals[signal][key])
@@ -18,7 +18,7 @@ export function RatesChart({ series, signal }: { series: FlowSeries; signal: Sig
       format={rate}
       markers={markersOf(series)}
       lines={[
-        { label: 'received', look: 'reference', values: of('accepted') },
+        { label: 'accepted', look: 'reference', values: of('accepted') },
         { label: 'sent', look: 'main', values: of('sent') },
         { label: 'failed', look: 'lost', values: of('failed') },
       ]}

@@ -37,7 +37,7 @@ function detailOf(row: PlacedRow, isDestination: boolean): { text: string; tone?
 
 function sentenceOf(row: PlacedRow, isDestination: boolean) {
   const rates = {
-    received: row.rate,
+    accepted: row.rate,
     filtered: row.filtered,
     refused: row.refused,
     'failed on the way': row.loss?.failed,

@@ -6,7 +6,7 @@ import classes from './FlowPage.module.css'
 
 /**
  * The sum of all groups, which is also the legend of the diagram. Refused items are outside it. The sum is approximate,
- * because an item may be received in one period and sent in the next.
+ * because an item may be accepted in one period and sent in the next.
  */
 export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
   const rates = flow.signals[signal]
@@ -20,7 +20,7 @@ export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
   )
   return (
     <p className={classes.totals}>
-      {term('', 'Received', rates.accepted)}
+      {term('', 'Accepted', rates.accepted)}
       {surplus > 0 && term('+', surplusName(flow, signal), surplus)}
       {term('≈', 'Delivered', rates.sent, 'sent')}
       {term('+', 'Filtered', rates.filtered, 'filtered')}

@@ -5,19 +5,15 @@ import { SCOPE } from '~/api/scope'
 import { secretsQuery } from '~/api/secrets'
 import type { Group } from '~/api/types'
 import { GroupDialog } from '~/changes/GroupDialog'
-import { useIsAtLeast } from '~/session/permission'
+import { redactVariables } from '~/domain/group'
 import { Section } from '~/ui/Section'
 import { Time } from '~/ui/Time'
 import { EditLink } from './EditLink'
 import classes from './GroupPage.module.css'
 
-/** Operators receive every value. A page that is merely open should not show those that look like credentials. */
-const CREDENTIAL = /key|token|secret|pass|credential|auth|:\/\/[^/]*@/i
-
 export function Variables({ group }: { group: Group }) {
   const [isEditing, { open, close }] = useDisclosure(false)
-  const hasValues = useIsAtLeast('operator')
-  const variables = Object.entries(group.variables)
+  const variables = Object.entries(redactVariables(group.variables))
   // Secrets do not leave their cluster.
   const all = useQuery({ ...secretsQuery, enabled: !SCOPE }).data ?? []
   const secrets = all.filter(({ used_by }) => used_by.some((user) => user.group === group.name))
@@ -32,7 +28,7 @@ export function Variables({ group }: { group: Group }) {
                 <code>{name}</code>
               </dt>
               <dd className="clip">
-                {hasValues && !CREDENTIAL.test(`${name} ${value}`) ? <code title={value}>{value}</code> : 'Hidden'}
+                <code title={value}>{value}</code>
               </dd>
             </div>
           ))}

@@ -69,7 +69,7 @@ function SignalBar({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal; i
       <RatesBar rates={rates} />
       <p>
         <span>
-          {rate(accepted)} received{filtered > 0 && `, ${rate(filtered)} filtered`}
+          {rate(accepted)} accepted{filtered > 0 && `, ${rate(filtered)} filtered`}
         </span>
         <span>{loss()}</span>
       </p>

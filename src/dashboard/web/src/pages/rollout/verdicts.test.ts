@@ -16,7 +16,7 @@ it('marks the measures in which a losing version is worse, however slightly', ()
 })
 
 it('compares the received items with the past if most of them are missing', () => {
-  expect(labels('losing', { accepted: 0 })[0]).toBe('Received: Worse')
+  expect(labels('losing', { accepted: 0 })[0]).toBe('Accepted: Worse')
 })
 
 it('blames the new version only if the gate does', () => {

@@ -22,8 +22,8 @@ export interface Measure {
   isGood?: boolean
 }
 
-const RECEIVED: Measure = {
-  title: 'Received, % of before',
+const ACCEPTED: Measure = {
+  title: 'Accepted, % of before',
   of: ({ accepted }, before) => ratio(accepted, before),
   isGood: true,
 }
@@ -48,8 +48,8 @@ const QUEUE: Measure = { title: 'Fullest queue', of: ({ queue_share }) => queue_
 
 /** A share of the received items hides that few are received, so the first measure then shows their number. */
 export function measuresOf(data: RolloutData, signal: Signal): Measure[] {
-  const isQuiet = data.new.active > 0 && (figureOf(RECEIVED, data.new, signal) ?? 1) < 0.5
-  return [isQuiet ? RECEIVED : DELIVERED, FAILED, QUEUE]
+  const isQuiet = data.new.active > 0 && (figureOf(ACCEPTED, data.new, signal) ?? 1) < 0.5
+  return [isQuiet ? ACCEPTED : DELIVERED, FAILED, QUEUE]
 }
 
 export const figureOf = ({ of }: Measure, side: DataSide, signal: Signal) =>
