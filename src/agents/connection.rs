@@ -391,7 +391,10 @@ impl AgentConnection for AgentSocket {
         for uid in self.wake.take_detached() {
             self.agents.remove(uid);
         }
+        // The agents behind a gateway may still have valid tokens of their own.
+        let has_ended = |principal| self.server.consensus.view().fleet.check_standing(principal).is_err();
         let reason = match close_reason {
+            _ if self.source.principal.as_ref().is_some_and(has_ended) => ReleaseReason::Revoked,
             CloseReason::Draining => ReleaseReason::Drained,
             CloseReason::ByPeer
             | CloseReason::Lost

@@ -72,3 +72,24 @@ fn drop_if_barred(server: &AgentServer, agent: &Agent) {
         transitions::leave(server, agent, connection, ReleaseReason::Lost);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestAgent, TestNodes, run, until};
+
+    #[test]
+    fn the_fleet_records_that_a_session_has_ended_with_its_token() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            let mut client = TestAgent::new(server, 7, 1);
+            client.connect().await;
+            server.registry.get(client.uid).unwrap().with(|state| state.principal = Some("revoked".into()));
+            disconnect_revoked(server).await;
+            let reason = || Some(server.consensus.view().fleet.agent_record(client.uid)?.released()?.reason);
+            until(|| reason().is_some()).await;
+            assert_eq!(reason(), Some(ReleaseReason::Revoked));
+        });
+    }
+}

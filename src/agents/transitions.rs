@@ -11,7 +11,7 @@ use ampora_raft::records::ReleaseReason;
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use super::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
 use super::server::AgentServer;
-use super::{delivery, desired, recorder};
+use super::{delivery, desired, enrollment, recorder};
 
 /// The interval between checks whether a release has been committed.
 const RELEASE_CHECK_MS: u64 = 500;
@@ -121,7 +121,11 @@ fn begin_session(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionS
 pub fn leave(server: &AgentServer, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
     agent.with(|state| {
         state.holder.connection_gone(connection);
-        let event = OwnershipEvent::Disconnected(connection, reason);
+        // A rollout counts a lost agent against its release, but not one that an operator has locked out.
+        let is_barred =
+            |principal| enrollment::barred_in(&server.consensus.view().fleet, principal, agent.uid).is_some();
+        let is_revoked = reason == ReleaseReason::Lost && state.principal.as_ref().is_some_and(is_barred);
+        let event = OwnershipEvent::Disconnected(connection, if is_revoked { ReleaseReason::Revoked } else { reason });
         apply(server, agent.uid, state, event);
     });
     drop_if_idle(server, agent.uid);

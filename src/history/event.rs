@@ -89,7 +89,7 @@ impl DisconnectReason {
     pub fn from_release(reason: ReleaseReason, owner: NodeId) -> Self {
         match reason {
             ReleaseReason::Goodbye => Self::Goodbye,
-            ReleaseReason::Lost => Self::Lost,
+            ReleaseReason::Lost | ReleaseReason::Revoked => Self::Lost,
             ReleaseReason::Drained => Self::Drained,
             ReleaseReason::OwnerDied => Self::OwnerDied(owner),
         }

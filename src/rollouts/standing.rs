@@ -83,8 +83,10 @@ impl Standing {
         match (&trial.failure, released) {
             (Some(failure), _) if failure.at < rollout.counted_since => (Excused, None),
             (Some(failure), _) => (if failure.gate == Gate::Unhealthy { Unhealthy } else { Failed }, None),
-            (None, Some(_)) if reason == ReleaseReason::Goodbye || fleet.is_locked_out(agent.uid) => (Left, None),
-            (None, Some(released)) if released.at < rollout.counted_since => (Left, None),
+            (None, Some(_)) if matches!(reason, ReleaseReason::Goodbye | ReleaseReason::Revoked) => (Left, None),
+            (None, Some(released)) if released.at < rollout.counted_since || fleet.is_locked_out(agent.uid) => {
+                (Left, None)
+            }
             (None, Some(released)) if reason == ReleaseReason::Lost => {
                 until(released.at + rules.unhealthy_limit_ms(), Missing, Lost)
             }

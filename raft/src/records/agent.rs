@@ -330,6 +330,8 @@ pub enum ReleaseReason {
     Drained,
     /// The owner stopped without releasing the session.
     OwnerDied,
+    /// The token or credential of the agent's connection had ended.
+    Revoked,
 }
 
 /// How and when the last session ended.

@@ -207,6 +207,17 @@ fn other_members_replace_canaries_that_were_revoked() {
 }
 
 #[test]
+fn other_members_replace_canaries_whose_token_was_revoked() {
+    let mut world = prod(0, 10);
+    world.edit(put("prod").version(2).start(plan([percent(20, 60), percent(100, 0)])));
+    world.run(10);
+    world.disconnect(world.runners(2), ReleaseReason::Revoked);
+    world.run(10);
+    assert_eq!((world.running(2), world.running(1)), (2, 6));
+    assert_succeeds(&mut world);
+}
+
+#[test]
 fn a_release_that_shuts_agents_down_does_not_reach_them_all() {
     let mut world = prod(0, 15);
     world.edit(put("prod").version(2));
