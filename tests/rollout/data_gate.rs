@@ -5,10 +5,10 @@ use std::time::Duration;
 use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
 use ampora_rest::data_gate::DataVerdict;
 use ampora_rest::flow::{Signal, Telemetry};
-use ampora_rest::groups::PutGroup;
+use ampora_rest::groups::{Part, PutGroup};
 use ampora_rest::rollout_plans::{NewRollout, NewStage};
 use ampora_rest::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
-use ampora_test_kit::requests::{assigning_at_once, put_group, stage, version};
+use ampora_test_kit::requests::{assigning, assigning_at_once, put_group, stage, version};
 use ampora_test_kit::{Agent, Api, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
 use ampora_time::WallTime;
 
@@ -26,9 +26,9 @@ struct Collector {
     failed: u64,
 }
 
-/// Two canaries and two other agents.
+/// Canaries and other agents.
 struct Site {
-    collectors: [Collector; 4],
+    collectors: Vec<Collector>,
     node: Api,
     clock: Stopwatch,
     /// The number of collectors that cannot reach the backend, beginning with the canaries.
@@ -45,7 +45,7 @@ impl Collector {
             self.agent.apply();
         } else if let Some(offer) = self.agent.offers.last() {
             let mut files = offer.config.iter().flat_map(|files| files.config_map.values());
-            let fails = is_backend_down || files.any(|file| file.body.starts_with(b"wrong"));
+            let fails = is_backend_down || files.any(|file| String::from_utf8_lossy(&file.body).contains("wrong"));
             *(if fails { &mut self.failed } else { &mut self.sent }) += RECORDS;
             let counters = [
                 ("receiver_accepted_log_records", ["receiver", "otlp"], self.sent + self.failed),
@@ -60,19 +60,27 @@ impl Collector {
 impl Site {
     /// Connects one canary and one other agent to each node.
     fn start([one, other]: [&Node; 2]) -> Self {
-        let collectors = [("canary", one), ("canary", other), ("other", one), ("other", other)].map(|(label, node)| {
+        Self::of(&[("canary", one), ("canary", other), ("other", one), ("other", other)])
+    }
+
+    /// Connects agents with these labels to these nodes. Each also has its position as the label `number`.
+    fn of(agents: &[(&str, &Node)]) -> Self {
+        let collectors = agents.iter().enumerate().map(|(number, &(label, node))| {
             let mut agent = Agent::new(label);
+            agent.labels.push(("number".to_owned(), number.to_string()));
             agent.capabilities |= REPORTS_OWN_METRICS;
             agent.connect(node.opamp_addr);
             agent.hello();
             Collector { agent, applied_offers: 0, started: WallTime::ZERO, sent: 0, failed: 0 }
         });
-        let node = one.within(TIMEOUT);
+        let (collectors, node) = (collectors.collect(), agents[0].1.within(TIMEOUT));
         node.create_version("edge", "good: 1\n");
         let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
         let id = node.call(&put_group("all", &group)).rollout.unwrap();
         let mut site = Self { collectors, node, clock: Stopwatch::now(), cut_off: 0 };
-        site.work_until(&id, "all agents deliver", |it| it.counts.confirmed == 4 && has_verdict(it, &DataVerdict::Ok));
+        site.work_until(&id, "all agents deliver", |it| {
+            it.counts.confirmed as usize == agents.len() && has_verdict(it, &DataVerdict::Ok)
+        });
         site
     }
 
@@ -103,6 +111,32 @@ fn has_verdict(rollout: &Rollout, verdict: &DataVerdict) -> bool {
 }
 
 #[test]
+fn the_figures_of_a_deleted_group_leave_its_name_before_the_next_export() {
+    let node = AMPORA.start(&[]);
+    let _site = Site::start([&node; 2]);
+    node.run(&["groups", "delete", "all", "--yes"]);
+    within(TIMEOUT).until("the figures belong to no group", || {
+        let flow = node.get("/flow");
+        flow["groups"][0].is_null() && flow["signals"]["logs"]["sent"].as_f64() > Some(0.0)
+    });
+}
+
+#[test]
+fn a_part_that_loses_data_on_a_minority_of_the_canaries_is_rolled_back() {
+    let node = AMPORA.start(&[]);
+    let mut site = Site::of(&[&[("canary", &node); 5][..], &[("other", &node); 2]].concat());
+    site.roll_out("good: 2\n", Some(600));
+    node.create_version("vendor", "wrong: key\n");
+    node.create_version("edge", "good: 3\n");
+    let selector = Some("number in (3,4,5,6)".to_owned());
+    let parts = Some(vec![Part { name: "vendor".to_owned(), selector, ..Part::default() }]);
+    let id = node.call(&put_group("all", &PutGroup { parts, ..assigning("edge", None) })).rollout.unwrap();
+    let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
+    let text = rollout.data.unwrap().text;
+    assert!(text.contains("on 2 of 2 agents") && text.ends_with("the same parts."), "{text}");
+}
+
+#[test]
 fn a_version_that_loses_data_is_rolled_back() {
     let node = AMPORA.start(&[]);
     let mut site = Site::start([&node; 2]);
@@ -115,7 +149,7 @@ fn a_version_that_loses_data_is_rolled_back() {
     assert!(data.new.before.unwrap().logs.sent > 0.0 && data.new.signals.logs.failed > 0.0);
     assert_eq!(rollout.reason.as_ref(), Some(&data.text));
     assert_eq!(site.node.group("all").quarantined.unwrap().reason, data.text);
-    assert_eq!(site.collectors.each_ref().map(|collector| collector.applied_offers), [3, 3, 1, 1]);
+    assert_eq!(Vec::from_iter(site.collectors.iter().map(|collector| collector.applied_offers)), [3, 3, 1, 1]);
     let fired = sum_of_samples(&site.node.metrics(), "ampora_rollout_gate_fired_total", &["\"data\""]);
     assert!(fired >= 1.0, "{fired}");
 }

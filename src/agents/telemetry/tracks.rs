@@ -236,6 +236,12 @@ pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) ->
             };
             let outlets = || server.telemetry.outlets.get_or_request(fleet, record);
             digest.standings.push((*uid, watched.standing(now, outlets)));
+            // Another team may take the name of a deleted group, and must not see these figures under it.
+            let is_foreign =
+                |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|it| !it.admits(record.team()));
+            if watched.group.as_deref().is_some_and(is_foreign) {
+                watched.group = Some(NO_GROUP.into());
+            }
             watched.add_to(&mut digest.figures, *uid, now);
             true
         });
@@ -275,8 +281,7 @@ pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> E
     let now = server.clock.wall_time();
     let recorded = now - age_ms;
     // The gate waits for the first export of an agent that may have reported before, and for no other.
-    let unheard =
-        |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), WallTime::ZERO, now);
+    let unheard = |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), recorded, now);
     let fleet = server.consensus.view().fleet.clone();
     let known = server.telemetry.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
         if watched.heard_at.is_none() {

@@ -30,6 +30,11 @@ impl<'a> Control<'a> {
         self.0.iter().filter(|evidence| evidence.is_fresh())
     }
 
+    /// Returns whether something holds for more than half of the agents.
+    pub(super) fn mostly(self, holds: impl Fn(&Evidence) -> bool) -> bool {
+        self.0.iter().filter(|agent| holds(agent)).count() * 2 > self.0.len()
+    }
+
     /// Returns the lower median of the agents' shares of exported items. One agent alone cannot raise it.
     pub(super) fn usual_share(self, signal: Signal) -> Option<f64> {
         let mut shares: Vec<f64> = self.reporting().filter_map(|agent| agent.past.as_ref()?.share(signal)).collect();

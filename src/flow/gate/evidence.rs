@@ -42,7 +42,7 @@ pub struct Evidence {
     pub(crate) memory_bytes: Option<u64>,
     /// `None` if the owner saw no export shortly before the offer.
     pub(crate) past: Option<Past>,
-    /// The time for which the owner has had the agent, if it took over after the offer and so cannot know the past.
+    /// The time for which the owner has had the agent, if it took over too late to be sure of the past.
     pub(crate) taken_over_ms: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ impl Evidence {
             interval_ms: DEFAULT_INTERVAL_MS,
             memory_bytes: None,
             past: None,
-            taken_over_ms: (owned_since > offered).then(|| now.ms_since(owned_since)),
+            taken_over_ms: (owned_since + overdue_ms(DEFAULT_INTERVAL_MS) > offered).then(|| now.ms_since(owned_since)),
         }
     }
 

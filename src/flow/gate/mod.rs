@@ -57,7 +57,7 @@ pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let is_past_lost = new.iter().all(|canary| canary.evidence.past.as_ref().is_none_or(|past| past.is_brief));
     let usual_past = if is_past_lost { control.usual_past() } else { None };
     let votes: Vec<Vote> =
-        new.iter().map(|canary| Vote::of(canary, change, &usual_shares, usual_past.as_ref())).collect();
+        new.iter().map(|canary| Vote::of(canary, change, control, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };
     let ruling = if change.telemetry_off {
         Ruling::plain(Verdict::NoTelemetry, "The change switches telemetry off, so its data cannot be judged.".into())
@@ -91,7 +91,13 @@ enum Vote {
 }
 
 impl Vote {
-    fn of(canary: &Canary, change: &Change, usual_shares: &PerSignal<Option<f64>>, usual_past: Option<&Past>) -> Self {
+    fn of(
+        canary: &Canary,
+        change: &Change,
+        control: Control<'_>,
+        usual_shares: &PerSignal<Option<f64>>,
+        usual_past: Option<&Past>,
+    ) -> Self {
         let Canary { evidence, confirmed_ms_ago } = canary;
         let intervals = canary.intervals();
         if intervals > 0 && evidence.is_fresh() {
@@ -106,8 +112,13 @@ impl Vote {
         match &evidence.past {
             _ if is_overdue && (evidence.past.is_some() || evidence.restarted) => Self::Stopped,
             Some(past) if !Signal::ALL.into_iter().any(|signal| past.was_active(signal)) => Self::Idle,
-            None if !evidence.is_fresh() && !evidence.is_awaited() => Self::Mute,
-            _ => Self::Awaited,
+            Some(_) => Self::Awaited,
+            None if evidence.is_fresh() || evidence.is_awaited() => Self::Awaited,
+            None if evidence.taken_over_ms.is_none() => Self::Mute,
+            // The past was lost with an owner, so the old release shows whether the agent is likely to have reported.
+            None if is_overdue && control.mostly(Evidence::is_fresh) => Self::Stopped,
+            None if control.mostly(|agent| agent.is_fresh() || agent.is_awaited()) => Self::Awaited,
+            None => Self::Mute,
         }
     }
 

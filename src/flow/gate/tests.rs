@@ -172,6 +172,21 @@ fn the_old_version_stands_in_for_a_past_that_was_lost_with_the_owner_of_all_cana
 }
 
 #[test]
+fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
+    let mute = Release { reports: false, ..Release::default() };
+    for killed in [OFFER - 20, OFFER + 30, OFFER + 150] {
+        // The last export of the old process goes to the dead node.
+        let (node_killed, exports_dropped) = (Some(killed), OFFER - 20..OFFER + 30);
+        let rollout = Rollout { canaries: 1, new: mute.clone(), node_killed, exports_dropped, ..Rollout::default() };
+        for seed in 0..5 {
+            let (_, judgment) = rollout.decision(seed);
+            assert!(judgment.text.starts_with("Own metrics have stopped"), "at {killed}: {judgment:?}");
+        }
+        assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), (Verdict::NoTelemetry, false));
+    }
+}
+
+#[test]
 fn the_exports_of_the_old_version_say_nothing_about_the_new_one() {
     let mut track = Track::new(second(0));
     let mut judge = |at, now| {

@@ -1,6 +1,6 @@
 //! Chooses the agents whose data the gate compares, and turns their evidence into a verdict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use ampora_raft::records::{AgentRecord, DataCheck, Rollout, Trial};
 use ampora_time::{FleetTime, WallTime};
 
 use super::{DataReading, doubted_since};
+use crate::impact::PartSet;
 use crate::standing::Standing;
 
 /// The number of agents on each release that the gate looks at.
@@ -27,7 +28,7 @@ pub struct DataSample {
     /// The rollout.
     pub rollout: Arc<Rollout>,
     new: BTreeMap<u64, Offered>,
-    old: BTreeMap<u64, InstanceUid>,
+    old: BTreeMap<u64, (InstanceUid, Option<PartSet>)>,
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
     has_working_agent: bool,
 }
@@ -40,6 +41,8 @@ struct Offered {
     at: FleetTime,
     confirmed_at: Option<FleetTime>,
     way_back: Option<ReleaseId>,
+    /// `None` if it also has temporary parts, whose faults are not those of the release.
+    parts: Option<PartSet>,
 }
 
 impl DataSample {
@@ -63,15 +66,22 @@ impl DataSample {
         }
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
         let rank = placement(agent.uid, rollout.to.hash).reverse_bits();
+        let parts = || agent.temporary_parts().is_empty().then(|| PartSet::of(rollout.to.parts(), agent));
         match (trial, standing) {
-            (None, Standing::Unsent) => keep_lowest(&mut self.old, rank, agent.uid),
+            (None, Standing::Unsent) => keep_lowest(&mut self.old, rank, || (agent.uid, parts())),
             (Some(trial), Standing::Works | Standing::Pending | Standing::Suspect | Standing::Excused)
                 if trial.failure.is_none() && rollout.loss_accepted_at.is_none_or(|at| trial.offered_at >= at) =>
             {
                 let earliest = Some(rollout.offering_since).filter(|since| *since <= trial.offered_at);
                 let at = (trial.offered_at - RECORDING_DELAY_MS).max(earliest.unwrap_or(FleetTime::ZERO));
                 let Trial { confirmed_at, way_back, .. } = *trial;
-                keep_lowest(&mut self.new, rank, Offered { uid: agent.uid, at, confirmed_at, way_back });
+                keep_lowest(&mut self.new, rank, || Offered {
+                    uid: agent.uid,
+                    at,
+                    confirmed_at,
+                    way_back,
+                    parts: parts(),
+                });
             }
             _ => {}
         }
@@ -84,7 +94,7 @@ impl DataSample {
 
     /// Returns the agents whose evidence is needed, each with the fleet time that separates its past from its present.
     pub fn agents(&self) -> Vec<(InstanceUid, FleetTime)> {
-        let old = self.old.values().map(|uid| (*uid, self.rollout.offering_since));
+        let old = self.old.values().map(|(uid, _)| (*uid, self.rollout.offering_since));
         self.new.values().map(|agent| (agent.uid, agent.at)).chain(old).collect()
     }
 
@@ -108,12 +118,12 @@ impl DataSample {
         let new =
             self.new.values().map(|it| Canary { evidence: take(&it.uid), confirmed_ms_ago: confirmed_ms_ago(it) });
         let new: Vec<_> = new.collect();
-        let old: Vec<_> = self.old.values().map(take).collect();
+        let old: Vec<_> = self.old.values().map(|(uid, _)| take(uid)).collect();
         let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
         // A revert returns to the filters that the group had before, however much they drop.
         let expected_drop = if rollout.is_revert { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
         let change = Change { expected_drop, touches, telemetry_off };
-        let mut judgment = verdict(&new, &old, &change);
+        let mut judgment = self.gravest_verdict(&new, &old, &change);
         if new.is_empty() && !telemetry_off {
             let text = "No agent on the new version is asked for its own metrics, or only guests are.".to_owned();
             judgment = Judgment { verdict: Verdict::NoTelemetry, text, ..judgment };
@@ -128,6 +138,27 @@ impl DataSample {
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
         let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some();
         DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
+    }
+
+    /// Judges all agents together, and those with the same parts by themselves, because a broken part may reach only a
+    /// minority. A single agent is not judged by itself, so that its word cannot stop a rollout.
+    fn gravest_verdict(&self, new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
+        let gravity = |it: &Judgment| (it.may_roll_back, it.verdict == Verdict::Losing, it.loss.is_some());
+        let mut gravest = verdict(new, old, change);
+        for parts in self.new.values().map(|agent| agent.parts).collect::<BTreeSet<_>>() {
+            let canaries = self.new.values().zip(new).filter(|(agent, _)| agent.parts == parts);
+            let canaries: Vec<_> = canaries.map(|(_, canary)| canary.clone()).collect();
+            if parts.is_none() || !(2..new.len()).contains(&canaries.len()) {
+                continue;
+            }
+            let peers = self.old.values().zip(old).filter(|((_, own), _)| *own == parts);
+            let peers: Vec<_> = peers.map(|(_, evidence)| evidence.clone()).collect();
+            let found = verdict(&canaries, &peers, change);
+            if found.verdict != Verdict::Backend && gravity(&found) > gravity(&gravest) {
+                gravest = Judgment { text: format!("{} These agents have the same parts.", found.text), ..found };
+            }
+        }
+        gravest
     }
 
     /// Lessens the blame on files that the group has been running all along.
@@ -148,9 +179,9 @@ impl DataSample {
     }
 }
 
-fn keep_lowest<T>(agents: &mut BTreeMap<u64, T>, rank: u64, agent: T) {
+fn keep_lowest<T>(agents: &mut BTreeMap<u64, T>, rank: u64, agent: impl FnOnce() -> T) {
     if agents.len() < SAMPLE_MAX || agents.last_key_value().is_some_and(|(highest, _)| rank < *highest) {
-        agents.insert(rank, agent);
+        agents.insert(rank, agent());
     }
     if agents.len() > SAMPLE_MAX {
         agents.pop_last();
