@@ -155,8 +155,7 @@ fn fill(
         // No preview may have seen this combination of parts.
         let hosts_of = |name: &str| secrets.get(name).map_or(&[][..], |(hosts, _)| *hosts);
         template.check_hosts(hosts_of).map_err(OfferError::Unrenderable)?;
-        let is_reported = |key: &str| agent.label(key).flatten().is_some() && !agent.has_server_label(key);
-        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| is_reported(key)) {
+        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| agent.only_reports(key)) {
             return Err(OfferError::Unrenderable(CompositionError::ReportedEndpoint(origin, key.to_owned())));
         }
     }

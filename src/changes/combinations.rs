@@ -1,24 +1,25 @@
 //! Checks each combination of parts that the members of a group have, before any of them is offered it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::check::SETTING_RULES;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::check_files;
-use ampora_collector::parts::MergeError;
+use ampora_collector::parts::{MergeError, Origin};
 use ampora_collector::template::Place;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::Edit;
-use ampora_raft::records::{Release, ReleaseRef, TemporaryPart, UsedSecrets};
+use ampora_raft::records::{Release, ReleaseRef, TemporaryPart, Unrenderable, UsedSecrets};
 use ampora_rest::checks::{Finding, Severity};
 use ampora_rollouts::impact::PartSet;
 use ampora_view::redact;
 
 use crate::effect::Comparison;
 use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
+use crate::members::visit_members;
 use crate::render::Renderer;
 use crate::{ChangeError, RequestedChange, secrets};
 
@@ -32,8 +33,8 @@ type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool)>, bool);
 struct Check<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
     refuses_errors: bool,
-    /// The layers that have passed. Groups often share them.
-    passed: BTreeSet<CheckKey>,
+    /// The layers that have passed, with the labels that decide where their secrets go. Groups often share them.
+    passed: BTreeMap<CheckKey, Vec<(String, Origin)>>,
     /// The secrets of the current group.
     secrets: secrets::Values,
     /// Whether the table of settings describes a member of the current group.
@@ -41,17 +42,17 @@ struct Check<'a, 'r> {
 }
 
 /// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
-/// revert. Returns notes.
+/// revert. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
 pub(crate) async fn check(
     renderer: &mut Renderer<'_>,
     request: &RequestedChange,
     comparison: &Comparison<'_>,
-) -> Result<Vec<String>, ChangeError> {
-    let (after, mut notes) = (comparison.after, Vec::new());
+) -> Result<(Vec<String>, Fleet), ChangeError> {
+    let (after, mut notes, mut foreseen) = (comparison.after, Vec::new(), comparison.after.clone());
     let mut check = Check {
         renderer,
         refuses_errors: request.refuses_errors,
-        passed: BTreeSet::new(),
+        passed: BTreeMap::new(),
         secrets: Default::default(),
         is_described: false,
     };
@@ -78,9 +79,13 @@ pub(crate) async fn check(
             let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
             let found = check.group(after, &group.name, (&release, proven), temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
+            if starts && release.reference.secret_values().next().is_some() {
+                let found = check.reported_endpoints(comparison, &group.name, &release, &mut foreseen).await;
+                notes.extend(found.map_err(|error| error.in_group(&group.name))?);
+            }
         }
     }
-    Ok(notes)
+    Ok((notes, foreseen))
 }
 
 impl Check<'_, '_> {
@@ -138,6 +143,53 @@ impl Check<'_, '_> {
         Ok(notes)
     }
 
+    /// Marks in `foreseen` the members that only report a label which decides where a secret goes, and returns a note
+    /// about them. Refuses an edit of the group if that leaves no member for its rollout.
+    async fn reported_endpoints(
+        &self,
+        comparison: &Comparison<'_>,
+        group: &Arc<str>,
+        release: &Release,
+        foreseen: &mut Fleet,
+    ) -> Result<Option<String>, ChangeError> {
+        if self.passed.values().all(Vec::is_empty) {
+            return Ok(None);
+        }
+        let (to, mut by_parts) = (&release.reference, BTreeMap::new());
+        let (mut members, mut held, mut first) = (0, 0, None);
+        visit_members(comparison.after, group, |agent| {
+            if !agent.accepts_config() || !agent.has_kind_for(to) || agent.missing_label(to).is_some() {
+                return;
+            }
+            members += 1;
+            let labels = *by_parts.entry(PartSet::of(to.parts(), agent)).or_insert_with_key(|own| {
+                self.passed.get(&self.key(&layers_of(release, &[], (*own, PartSet::default()))))
+            });
+            let labels = labels.filter(|_| agent.secrets_of(to).any(|(_, value)| value.is_some()));
+            if let Some((key, origin)) = labels.into_iter().flatten().find(|(key, _)| agent.only_reports(key)) {
+                let reason: Arc<str> =
+                    CompositionError::ReportedEndpoint(origin.clone(), key.clone()).to_string().into();
+                first.get_or_insert_with(|| Arc::clone(&reason));
+                foreseen.foresee_unrenderable(agent.uid, Unrenderable { hash: agent.hash_of(to), reason });
+                held += 1;
+            }
+        })
+        .await;
+        let is_edited =
+            comparison.change.edits.iter().any(|it| matches!(it, Edit::PutGroup(put) if put.name == *group));
+        match first {
+            Some(reason) if held == members && is_edited => {
+                Err(ChangeError::invalid("", format!("no member of {group} can get the version: {reason}")))
+            }
+            first => Ok(first.map(|it| format!("{held} of {members} agents of {group} cannot get the version: {it}"))),
+        }
+    }
+
+    fn key(&self, layers: &[Layer]) -> CheckKey {
+        let sources = layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides));
+        (sources.collect(), self.is_described)
+    }
+
     /// Merges one combination. If it `is_complete`, the result is checked as well. Returns a note about its errors.
     async fn combination(
         &mut self,
@@ -145,12 +197,11 @@ impl Check<'_, '_> {
         layers: Vec<Layer>,
         is_complete: bool,
     ) -> Result<Option<String>, ChangeError> {
-        let sources = layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides));
-        let key: CheckKey = (sources.collect(), self.is_described);
+        let key = self.key(&layers);
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.
         let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
         let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
-        if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains(&key) {
+        if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains_key(&key) {
             return Ok(None);
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
@@ -162,14 +213,21 @@ impl Check<'_, '_> {
             let composition = Composition::new(&layers)?;
             Ok((first_error(&composition, judges_settings), secrets.map(|it| it.check(&composition, is_complete))))
         };
-        let (first_error, note) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
-            Ok((first_error, secrets)) => (first_error.filter(|_| is_complete), secrets.transpose()?.flatten()),
+        let (first_error, labels) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
+            Ok((first_error, secrets)) => {
+                (first_error.filter(|_| is_complete), secrets.transpose()?.unwrap_or_default())
+            }
             Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
                 return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
             }
             Err(error) => return Err(ChangeError::invalid("/parts", error)),
         };
-        self.passed.extend(is_complete.then_some(key));
+        let note = labels.first().map(|(key, origin)| {
+            format!(
+                "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"
+            )
+        });
+        self.passed.extend(is_complete.then_some((key, labels)));
         match first_error {
             Some(error) if refuses_errors => {
                 Err(ChangeError::invalid("/parts", format!("collectors would reject {names}: {error}")))

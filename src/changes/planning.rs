@@ -65,13 +65,14 @@ impl ChangeContext<'_> {
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
         secrets::check_invited(&comparison)?;
         quarantines::check(&comparison).await?;
-        let (impact, matches) = measure(&comparison).await;
+        let (notes, foreseen) = combinations::check(&mut renderer, &request, &comparison).await?;
+        let (impact, matches) = measure(&comparison, &foreseen).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
         effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
         effect.notes.extend(secrets::warnings(self, &comparison));
-        effect.notes.extend(combinations::check(&mut renderer, &request, &comparison).await?);
+        effect.notes.extend(notes);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
@@ -95,6 +96,7 @@ impl ChangeContext<'_> {
         if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }
+        let after = View { fleet: foreseen, ..after };
         Ok(Planned { change, new_files: request.new_files, after, outcome, impact, effect, draft })
     }
 
@@ -153,9 +155,9 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     }
 }
 
-/// Visits the agents that a change may affect, once.
-async fn measure<'a>(comparison: &Comparison<'a>) -> (Impact, StageMatches<'a>) {
-    let (before, after) = (comparison.before, comparison.after);
+/// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered.
+async fn measure<'a>(comparison: &Comparison<'a>, after: &Fleet) -> (Impact, StageMatches<'a>) {
+    let before = comparison.before;
     let (mut impact, mut matches) = (Impact::default(), StageMatches::new(comparison));
     if comparison.groups.is_empty() {
         for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {

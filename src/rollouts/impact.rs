@@ -54,7 +54,7 @@ impl AgentImpact {
             .version
             .clone()
             .filter(|release| is_counted && old_offer != Some(agent.offer_of(release)) && !has(release));
-        let was_coming = coming(before, &old, agent).map(|(id, _)| id);
+        let was_coming = coming(before, &old, earlier.unwrap_or(agent)).map(|(id, _)| id);
         let later = coming(after, &new, agent)
             .filter(|(id, release)| is_counted && was_coming != Some(*id) && (new.version.is_some() || !has(release)));
         let is_managed = |it: &Desired| it.group.as_ref().is_some_and(|group| group.assigned.is_some());

@@ -219,6 +219,11 @@ impl AgentRecord {
         self.server_labels.iter().any(|(name, _)| **name == *key)
     }
 
+    /// Returns `true` if the agent has this label by its own word alone.
+    pub fn only_reports(&self, key: &str) -> bool {
+        self.label(key).flatten().is_some() && !self.has_server_label(key)
+    }
+
     /// Returns the key of a label that the agent lacks, and that its files of a release need.
     pub fn missing_label<'a>(&self, release: &'a ReleaseRef) -> Option<&'a Arc<str>> {
         let recipe = release.recipe.as_deref()?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_collector::composition::{Composition, CompositionError};
+use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
 use ampora_collector::template::{Place, Template, ValueKind};
 use ampora_raft::fleet::Fleet;
@@ -63,8 +64,8 @@ impl Values {
     }
 
     /// Checks that the values can stand where files have them. Unless the files are complete, they may lack an endpoint.
-    /// Returns a note about the labels in the endpoints that get a secret.
-    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Option<String>, ChangeError> {
+    /// Returns the labels in the endpoints that get a secret.
+    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Vec<(String, Origin)>, ChangeError> {
         let value = |name: &str| self.0.iter().find(|value| *value.secret == *name);
         match files.check_hosts(|name| value(name).map_or(&[], |value| &value.hosts)) {
             Err(CompositionError::Host(_, error)) if !is_complete && error.problem == HostProblem::NoEndpoint => {}
@@ -81,11 +82,7 @@ impl Values {
             ValueKind::Label | ValueKind::Variable => Some(String::new()),
         });
         filled.map_err(|error| ChangeError::invalid("", error))?;
-        Ok(files.endpoint_labels().next().map(|(key, origin)| {
-            format!(
-                "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"
-            )
-        }))
+        Ok(files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect())
     }
 }
 

@@ -103,6 +103,15 @@ impl Fleet {
         }
     }
 
+    /// Notes in the copy of a preview that the node of an agent will be unable to render an offer.
+    pub fn foresee_unrenderable(&mut self, uid: InstanceUid, offer: Unrenderable) {
+        if let Some(mut agent) = self.agents.get(&uid).map(|agent| AgentRecord::clone(agent)) {
+            let known = &mut Arc::make_mut(&mut agent.course).unrenderable;
+            *known = known.iter().cloned().chain([offer]).collect();
+            self.agents.suppose(uid, agent);
+        }
+    }
+
     /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
     /// backup knows its release as that of the group or of the group's unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {

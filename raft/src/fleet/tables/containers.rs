@@ -128,6 +128,11 @@ impl<R: Record + HasAudience> Table<R> {
         keys
     }
 
+    /// Replaces a record in a copy of the fleet that is never stored.
+    pub(in crate::fleet) fn suppose(&mut self, key: R::Key, record: R) {
+        self.load(key, Arc::new(record));
+    }
+
     /// Stores a record, and returns the one that it replaces.
     pub(in crate::fleet) fn put(
         &mut self,

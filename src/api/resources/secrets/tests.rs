@@ -294,3 +294,37 @@ async fn the_preview_warns_if_any_agent_could_ask_for_the_secret() {
         assert!(effect.contains(warning.unwrap_or_default()), "{effect}");
     }
 }
+
+#[tokio::test]
+async fn agents_whose_own_label_would_decide_where_a_secret_goes_are_not_counted() {
+    let (app, trusted) = app().await;
+    let agents = [2, 3].map(|uid| app.add_agent(uid, &[("env", "prod"), ("tenant", "a")]));
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    // The label and the secret meet only in the merged file.
+    let part = "exporters: {otlphttp: {logs_endpoint: 'https://otlp.example.com/${ampora:label.tenant}'}}\n";
+    app.upload_version("tenant", part).await;
+    let add_part = async || {
+        let body = json!({"parts": [{"name": "tenant"}]});
+        app.write(Method::PUT, "/groups/prod?max_affected=1").json(&body).send().await
+    };
+    let refusal = add_part().await.problem(422, "validation_failed");
+    assert!(refusal.to_string().contains("no member of prod can get the version"), "{refusal}");
+
+    app.write(Method::PUT, &format!("/agents/{trusted}/labels")).json(&json!({"tenant": "b"})).send().await.ok(200);
+    let effect = &add_part().await.ok(200)["effect"];
+    assert!(effect["changed"] == 1 && effect["notes"].to_string().contains("2 of 3 agents of prod"), "{effect}");
+}
+
+#[tokio::test]
+async fn the_list_gives_each_secret_its_own_users() {
+    let (app, _) = app().await;
+    for name in ["other", "unused"] {
+        app.write(Method::PUT, &format!("/secrets/{name}")).json(&json!({"value": "some value"})).send().await.ok(201);
+    }
+    put(&app, "", json!({"value": "second value"})).await.ok(200);
+    assign(&app, "lab", &format!("{EXPORTER}note: ${{ampora:secret.other}}\n"), json!({})).await.ok(201);
+    let list = app.get("/secrets").await.ok(200);
+    let users: Vec<_> = list["items"].as_array().unwrap().iter().map(|it| &it["used_by"]).collect();
+    let of_key = json!([{"group": "lab", "versions": [2]}, {"group": "prod", "versions": [1, 2]}]);
+    assert_eq!(json!(users), json!([of_key, [{"group": "lab", "versions": [1]}], []]));
+}

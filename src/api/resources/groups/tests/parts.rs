@@ -168,6 +168,16 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
 }
 
 #[tokio::test]
+async fn a_label_that_lets_an_open_rollout_reach_an_agent_counts_as_a_change() {
+    let (app, [.., unzoned]) = app().await;
+    app.upload_version("export", &export("${ampora:label.zone}.example:4317")).await;
+    let group = json!({"parts": [{"name": "export"}], "pace": "slow-start"});
+    app.write(Method::PUT, "/groups/prod").json(&group).send().await.ok(200);
+    let labelled = app.write(Method::PUT, &format!("/agents/{unzoned}/labels")).json(&json!({"zone": "a"}));
+    assert_eq!(labelled.send().await.ok(200)["effect"]["changed"], 1);
+}
+
+#[tokio::test]
 async fn an_agent_whose_offer_cannot_be_rendered_takes_no_part_in_the_rollout() {
     let (app, [nginx, ..]) = app().await;
     put_parts(&app, json!([{"name": "export"}])).await.ok(200);
