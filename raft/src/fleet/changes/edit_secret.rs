@@ -83,7 +83,9 @@ impl Fleet {
         let owner = self.owner_of_new(cx, team)?;
         let team = owner.as_ref();
         let secret = self.secret(team, name).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(name)))?;
-        if let Some((group, _)) = self.releases_using(team, name).next() {
+        if let Some((group, _)) =
+            self.releases_in_use().find(|(_, it)| it.team.as_ref() == team && it.uses_secret(name))
+        {
             return Err(Rejection::SecretInUse { secret: Arc::clone(name), group: Arc::clone(group) });
         }
         let before = self.secret_value(secret.value).map_or(Json::Null, |value| describe(value, 0));

@@ -98,21 +98,18 @@ impl Fleet {
             .filter(|group| group.assigned.iter().chain(&group.settled).any(|it| it.uses_secret(secret)))
     }
 
-    /// Iterates over the releases that keep a team's secret from being deleted, each with the name of its group. They
+    /// Iterates over the releases that keep their secrets from being deleted, each with the name of its group. They
     /// include the ways back of open rollouts, which outlast a deleted group until its agents have returned.
-    pub fn releases_using<'a>(
-        &'a self,
-        team: Option<&'a Arc<str>>,
-        secret: &'a str,
-    ) -> impl Iterator<Item = (&'a Arc<str>, &'a ReleaseRef)> {
+    pub fn releases_in_use(&self) -> impl Iterator<Item = (&Arc<str>, &ReleaseRef)> {
         let of_groups = self
-            .groups_using(team, secret)
+            .groups
+            .values()
             .flat_map(|group| group.assigned.iter().chain(&group.settled).map(move |release| (&group.name, release)));
         let of_rollouts = self.open_rollouts().flat_map(move |open| {
             let ways_back = open.ways_back.iter().filter_map(|id| self.releases.get(id)).map(|it| &it.reference);
-            ways_back.chain(&open.from).filter(move |it| it.team.as_ref() == team).map(|release| (&open.group, release))
+            ways_back.chain(&open.from).map(|release| (&open.group, release))
         });
-        of_groups.chain(of_rollouts).filter(|(_, release)| release.uses_secret(secret))
+        of_groups.chain(of_rollouts)
     }
 
     /// Removes some of the values that neither a secret nor a release has.

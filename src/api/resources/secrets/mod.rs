@@ -79,7 +79,8 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>
     let view = api.backend.view();
     let key = |secret: &&Arc<Secret>| Secret::key(secret.team.as_ref(), &secret.name).as_bytes().to_vec();
     let (items, next) = take(view.fleet.secrets(after.as_deref()), &page, key);
-    let items = items.into_iter().map(|secret| to_body(&view.fleet, secret)).collect();
+    let mut users = users(&view.fleet);
+    let items = items.into_iter().map(|secret| to_body(&view.fleet, secret, &mut users)).collect();
     Ok(Json(SecretList { applied_index: view.applied_index, r#continue: next, items }))
 }
 
@@ -152,19 +153,29 @@ async fn delete(
 
 fn find(fleet: &Fleet, team: Option<&Arc<str>>, name: &str) -> Result<rest::Secret, Problem> {
     let secret = fleet.secret(team.or(fleet.scope()), name);
-    Ok(to_body(fleet, secret.ok_or_else(|| Rejection::UnknownSecret(name.into()))?))
+    Ok(to_body(fleet, secret.ok_or_else(|| Rejection::UnknownSecret(name.into()))?, &mut users(fleet)))
 }
 
-fn to_body(fleet: &Fleet, secret: &Secret) -> rest::Secret {
-    let current = fleet.secret_value(secret.value);
-    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-    for (group, release) in fleet.releases_using(secret.team.as_ref(), &secret.name) {
+/// For the team and the name of each secret, the groups that use it, with the versions that they offer.
+type Users<'a> = BTreeMap<(Option<&'a Arc<str>>, &'a Arc<str>), BTreeMap<&'a Arc<str>, BTreeSet<u32>>>;
+
+/// Finds the users of all secrets in one pass over the groups and the open rollouts.
+fn users(fleet: &Fleet) -> Users<'_> {
+    let mut users = Users::new();
+    for (group, release) in fleet.releases_in_use() {
         let is_offered = fleet.quarantine(group, release.id).is_none();
-        let values = release.secret_values().filter(|_| is_offered).filter_map(|id| fleet.secret_value(id));
-        let versions = values.filter(|value| value.secret == secret.name).map(|value| value.version);
-        users.entry(Arc::clone(group)).or_default().extend(versions);
+        for (name, value) in release.secrets() {
+            let version = value.filter(|_| is_offered).and_then(|id| fleet.secret_value(id)).map(|it| it.version);
+            users.entry((release.team.as_ref(), name)).or_default().entry(group).or_default().extend(version);
+        }
     }
-    let user = |(group, versions)| SecretUser { group, versions: Vec::from_iter(versions) };
+    users
+}
+
+fn to_body<'a>(fleet: &Fleet, secret: &'a Secret, users: &mut Users<'a>) -> rest::Secret {
+    let current = fleet.secret_value(secret.value);
+    let users = users.remove(&(secret.team.as_ref(), &secret.name)).unwrap_or_default();
+    let user = |(group, versions)| SecretUser { group: Arc::clone(group), versions: Vec::from_iter(versions) };
     rest::Secret {
         name: Arc::clone(&secret.name),
         version: current.map_or(0, |value| value.version),
