@@ -11,28 +11,46 @@ use super::Traffic;
 /// The highest tier. Groups that send to each other in a circle all reach it.
 const TIER_MAX: u32 = 8;
 
-/// The groups by the addresses at which they receive data, in lower case.
+/// The name of a team, or `None` for no team.
+type Team = Option<Arc<str>>;
+
+/// The groups that receive data from others. The addresses of a team's group count only for the senders of that team,
+/// so that no team can hide the destinations of another.
 #[derive(Debug, Default)]
-pub struct Tiers(BTreeMap<String, Arc<str>>);
+pub struct Tiers {
+    /// The groups of each team by their addresses, in lower case.
+    receivers: BTreeMap<Team, BTreeMap<String, Arc<str>>>,
+    /// The team of each group that has one.
+    teams: BTreeMap<Arc<str>, Arc<str>>,
+    /// The team whose view this is. All senders are its agents, also those in groups that it does not see.
+    scope: Team,
+}
 
 impl Tiers {
     /// Reads the addresses of all groups.
     pub fn of(fleet: &Fleet) -> Self {
-        let addresses = fleet.groups(None).flat_map(|group| {
-            group.addresses.iter().map(|address| (address.to_ascii_lowercase(), Arc::clone(&group.name)))
-        });
-        Self(addresses.collect())
+        let mut tiers = Self { scope: fleet.scope().cloned(), ..Self::default() };
+        for group in fleet.groups(None) {
+            let addresses = group.addresses.iter().map(|it| (it.to_ascii_lowercase(), Arc::clone(&group.name)));
+            tiers.receivers.entry(group.team.clone()).or_default().extend(addresses);
+            tiers.teams.extend(group.team.clone().map(|team| (Arc::clone(&group.name), team)));
+        }
+        tiers
     }
 
-    /// Returns the group that receives the data for `HOST:PORT`. An address with the port precedes one without.
-    pub fn group_at(&self, destination: &str) -> Option<&Arc<str>> {
+    /// Returns the group that receives the data which the group `from` sends to `HOST:PORT`. A group of the same team
+    /// precedes one without a team, and an address with the port precedes one without.
+    pub fn group_at(&self, from: &str, destination: &str) -> Option<&Arc<str>> {
         let destination = destination.to_ascii_lowercase();
-        self.0.get(&destination).or_else(|| self.0.get(destination.rsplit_once(':')?.0))
+        [self.teams.get(from).or(self.scope.as_ref()).cloned(), None].iter().find_map(|team| {
+            let groups = self.receivers.get(team)?;
+            groups.get(&destination).or_else(|| groups.get(destination.rsplit_once(':')?.0))
+        })
     }
 
     /// Returns the tier of each group to which another one sends.
     pub fn depths(&self, traffic: &Traffic) -> BTreeMap<Arc<str>, u32> {
-        let links = traffic.edges.keys().filter_map(|(from, to)| Some((from, self.group_at(to)?)));
+        let links = traffic.edges.keys().filter_map(|(from, to)| Some((from, self.group_at(from, to)?)));
         let links: Vec<_> = links.filter(|(from, to)| from != to).collect();
         let mut depths = BTreeMap::new();
         for _ in 0..TIER_MAX {
@@ -49,8 +67,8 @@ impl Tiers {
     /// when they leave the last group that reports.
     pub fn end_to_end(&self, traffic: &Traffic) -> PerSignal<Rates> {
         let mut inflows = BTreeMap::<&Arc<str>, PerSignal<f64>>::new();
-        for ((_, destination), sums) in &traffic.edges {
-            if let Some(group) = self.group_at(destination) {
+        for ((from, destination), sums) in &traffic.edges {
+            if let Some(group) = self.group_at(from, destination) {
                 let inflow = inflows.entry(group).or_default();
                 Signal::ALL.into_iter().for_each(|signal| inflow[signal] += sums[signal].rates.sent);
             }
@@ -79,7 +97,8 @@ mod tests {
 
     #[test]
     fn items_that_pass_a_gateway_count_once() {
-        let tiers = Tiers([("gateway.example.com".to_owned(), "gateways".into())].into());
+        let gateways = [("gateway.example.com".to_owned(), "gateways".into())].into();
+        let tiers = Tiers { receivers: [(None, gateways)].into(), ..Tiers::default() };
         let mut traffic = Traffic {
             groups: [("edge".into(), logs(100.0, 80.0)), ("gateways".into(), logs(90.0, 60.0))].into(),
             edges: [

@@ -78,7 +78,9 @@ impl CreateVersion {
             }
             None => {
                 let (name, team) = (Arc::clone(&self.configuration), fleet.owner_of_new(cx, self.team.as_ref())?);
-                if team.as_ref().is_some_and(|team| is_reserved_for_others(&name, team)) {
+                if team.as_ref().is_some_and(|team| is_reserved_for_others(&name, team))
+                    || cx.team.is_some() && is_reserved_for_region(fleet, &name)
+                {
                     return Err(Rejection::NameTaken(name));
                 }
                 Configuration { name, team, versions: Vec::new(), newest: 0 }
@@ -111,6 +113,12 @@ impl CreateVersion {
 /// Returns `true` if a name is that of the debug part of another team, or of the groups without a team.
 fn is_reserved_for_others(name: &str, team: &str) -> bool {
     name.split('.').next() == Some(DEBUG_PART) && name != debug_part(Some(team))
+}
+
+/// Returns `true` if a name is one of those under which an invited cluster stores its configurations.
+fn is_reserved_for_region(fleet: &Fleet, name: &str) -> bool {
+    let mut regions = fleet.regions.invitations.keys();
+    regions.any(|region| name.strip_prefix(&**region).is_some_and(|rest| rest.starts_with('.')))
 }
 
 fn newest_version(configuration: &Configuration) -> Option<&Arc<Version>> {

@@ -17,7 +17,7 @@ fn roster(lineage: u128, index: u64, key: u8) -> Roster {
     Roster { lineage, index, keys: vec![[key; 32]], addresses: Vec::new() }
 }
 
-fn invite(token: u8) -> RegionStep {
+pub(super) fn invite(token: u8) -> RegionStep {
     RegionStep::Invite(Invitation {
         hash: [token; 32],
         expires_at: DeadlineTime::from_ms(EXPIRES_MS),

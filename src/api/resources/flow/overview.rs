@@ -129,11 +129,13 @@ impl Overview {
     }
 
     fn destinations(&self, index: &AgentIndex, figures: &Figures, tiers: &Tiers) -> Vec<DestinationFlow> {
-        let mut rows = Vec::new();
-        for (name, sums) in self.traffic.destinations().iter().filter(|(name, _)| tiers.group_at(name).is_none()) {
+        let (mut rows, mut leaving) = (Vec::new(), self.traffic.clone());
+        leaving.edges.retain(|(from, to), _| tiers.group_at(from, to).is_none());
+        for (name, sums) in &leaving.destinations() {
             for (signal, sum) in self.listed(sums) {
-                let losses = self.at_destination(&figures.losses, name, signal);
-                let fullest = self.at_destination(&figures.queues, name, signal).max_by(|a, b| a.0.total_cmp(&b.0));
+                let losses = self.at_destination(&figures.losses, tiers, name, signal);
+                let fullest =
+                    self.at_destination(&figures.queues, tiers, name, signal).max_by(|a, b| a.0.total_cmp(&b.0));
                 let trend = self.trends.get(name).into_iter().flatten();
                 rows.push(DestinationFlow {
                     name: redact::shared(name),
@@ -160,6 +162,7 @@ impl Overview {
     fn at_destination<'a, T>(
         &'a self,
         values: &'a BTreeMap<Place, T>,
+        tiers: &'a Tiers,
         destination: &'a Arc<str>,
         signal: Signal,
     ) -> impl Iterator<Item = &'a T> {
@@ -167,6 +170,7 @@ impl Overview {
         let places = values.range(first..);
         let places =
             places.take_while(move |(at, _)| at.destination.as_ref() == Some(destination) && at.signal == signal);
+        let places = places.filter(|(at, _)| tiers.group_at(&at.group, destination).is_none());
         places.filter(|(at, _)| self.group.as_ref().is_none_or(|group| *group == at.group)).map(|(_, value)| value)
     }
 
@@ -174,7 +178,7 @@ impl Overview {
         // Several addresses may lead to one group.
         let mut edges = BTreeMap::<_, PerSignal<Sum>>::new();
         for ((from, destination), sums) in self.traffic.edges.iter().filter(|((from, _), _)| &**from != NO_GROUP) {
-            let group = tiers.group_at(destination);
+            let group = tiers.group_at(from, destination);
             edges.entry((from, group.unwrap_or(destination), group.is_some())).or_default().merge(sums);
         }
         let rows = edges.iter().flat_map(|((from, to, to_group), sums)| {

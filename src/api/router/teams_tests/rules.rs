@@ -193,3 +193,17 @@ async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
     let path = format!("/flow?filter=group%3D{OURS}&since=24h");
     assert_ne!(read(&app, "admin", &path).await["series"], read(&app, OURS, &path).await["series"]);
 }
+
+#[tokio::test]
+async fn the_address_of_a_group_hides_no_destination_of_another_team() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let destinations = async || {
+        let flow = read(&app, "admin", "/flow?since=2h&signal=logs").await;
+        flow["destinations"].as_array().unwrap().iter().map(|it| it["name"].clone()).collect::<Vec<_>>()
+    };
+    let gateways = json!({"selector": "a=b", "addresses": ([OURS, THEIRS].map(|team| format!("logs.{team}.example")))});
+    send(&app, OURS, Method::PUT, "/groups/gateways", gateways.clone()).await;
+    assert_eq!(destinations().await, [json!(format!("logs.{THEIRS}.example:443"))]);
+    send(&app, "admin", Method::PUT, "/groups/common-gateways", gateways).await;
+    assert!(destinations().await.is_empty());
+}

@@ -1,10 +1,11 @@
 //! Tests that `apply` keeps every team inside its part of the fleet, whatever the API has checked.
 
 use super::*;
+use crate::fleet::tests::regions::invite;
 use crate::outcome::EnrollmentRefusal;
 use crate::proposal::{
-    CancelDispatch, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteTeam, DeleteToken, ExpandDispatch,
-    ForgetAgent, PutTeam, StageEdits, StreamLogs,
+    CancelDispatch, ChangeRegion, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteTeam, DeleteToken,
+    ExpandDispatch, ForgetAgent, PutTeam, StageEdits, StreamLogs,
 };
 use crate::records::{EnrollmentToken, Role, TEAM_LABEL, Token};
 
@@ -158,6 +159,17 @@ fn a_put_without_a_team_does_not_land_in_the_object_of_one() {
     let team = Some(Arc::from("pay"));
     log.outcome(CreateVersion { team: team.clone(), ..version }.into()).check().unwrap();
     log.put(PutGroup { team, ..own_group("pay", 3) }).unwrap();
+}
+
+#[test]
+fn a_team_cannot_take_the_names_of_an_invited_cluster() {
+    let mut log = Log::with_teams();
+    let invitation = ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step: invite(1) };
+    log.outcome(Proposal::ChangeRegion(Box::new(invitation))).check().unwrap();
+    assert_eq!(log.as_team("pay", version_of("us.edge")), Err(Rejection::NameTaken("us.edge".into())));
+    log.as_team("pay", version_of("usual.edge")).unwrap();
+    // The cluster has no team, but may bring the configuration of one.
+    log.outcome(CreateVersion { team: Some("web".into()), ..version_of("us.edge") }.into()).check().unwrap();
 }
 
 #[test]
