@@ -326,6 +326,21 @@ tests:
               summary: A configuration version failed on too many agents of a group and is quarantined.
               action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
 
+  - name: AmporaRolloutPaused
+    interval: 1m
+    input_series:
+      - {series: 'ampora_rollouts{job="ampora",instance="a",state="running"}', values: '1x120'}
+      - {series: 'ampora_rollouts{job="ampora",instance="a",state="paused"}', values: '0x40 1x80'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaRolloutPaused, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaRolloutPaused
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: A rollout is paused, and its canaries keep a version that may lose data.
+              action: ampora rollouts list; ampora rollouts show ID gives the reason; then resume it or roll it back
+
   - name: AmporaNodeDown
     interval: 1m
     input_series:

@@ -58,6 +58,14 @@ groups:
           summary: A configuration version failed on too many agents of a group and is quarantined.
           action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
 
+      - alert: AmporaRolloutPaused
+        expr: max by (job, namespace) (ampora_rollouts{job="ampora",state="paused"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A rollout is paused, and its canaries keep a version that may lose data.
+          action: ampora rollouts list; ampora rollouts show ID gives the reason; then resume it or roll it back
+
   - name: ampora-nodes
     rules:
       - alert: AmporaNodeDown

@@ -145,6 +145,9 @@ fn every_alert_fires_and_every_panel_has_data() {
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trigger_agent_alerts(&prometheus, &cluster);
     trigger_data_alert(&prometheus, &cluster);
+    cluster[1].run(&["groups", "put", "empty", "--selector", "conf=none", "--config", "edge"]);
+    cluster[1].run(&["rollouts", "pause", "--all"]);
+    prometheus.wait_for_alerts(&["RolloutPaused"]);
     trigger_issuer_alert(&prometheus, &cluster);
     trigger_postgres_alerts(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();

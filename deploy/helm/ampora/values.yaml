@@ -30,7 +30,8 @@ agents:
     annotations: {}
     # With the type LoadBalancer: the networks that may connect. An empty list allows all.
     loadBalancerSourceRanges: []
-  # Routes OpAMP and collectors' own telemetry. docs/guides/listeners.md says which answers the controller must not give.
+  # Routes OpAMP, enrollment and collectors' own telemetry. docs/guides/listeners.md says which answers the controller
+  # must not give. Agents with client certificates need `tlsSecret` and a LoadBalancer instead.
   ingress:
     enabled: false
     className: ""
@@ -104,7 +105,8 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Environment variables in the form of a container's `env`, such as HTTPS_PROXY and SSL_CERT_FILE for backups.
+# Environment variables in the form of a container's `env`, such as HTTPS_PROXY and SSL_CERT_FILE for backups, or
+# OTEL_EXPORTER_OTLP_ENDPOINT for the nodes' own traces.
 extraEnv: []
 
 # For further files, such as the CA of Postgres.
