@@ -46,13 +46,49 @@ pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(
 }
 
 fn text(list: &HistoryList, options: &RenderOptions) -> String {
-    let table = Table::new(&list.items, options)
-        .column("AT", |item| &item.at)
-        .wide("NODE", |item| item.node)
-        .wide("SEQ", |item| item.seq)
-        .column("KIND", |item| &item.kind);
-    let table = if options.is_wide { table.column("BODY", |item| &item.body) } else { table.column("WHAT", summarize) };
+    let rows = rows(&list.items, options);
+    let table = Table::new(&rows, options)
+        .column("AT", |(item, _)| &item.at)
+        .wide("NODE", |(item, _)| item.node)
+        .wide("SEQ", |(item, _)| item.seq)
+        .column("KIND", |(item, _)| &item.kind);
+    let table = if options.is_wide {
+        table.column("BODY", |(item, _)| &item.body)
+    } else {
+        table.column("WHAT", |(_, summary)| summary)
+    };
     table.render("no events: nothing happened in this period, or the events have expired (`history.retention_days`)")
+}
+
+/// Summarizes events, which are ordered newest first. A normal change or shutdown is one row, except in a wide table.
+fn rows<'a>(mut items: &'a [HistoryItem], options: &RenderOptions) -> Vec<(&'a HistoryItem, String)> {
+    let mut rows = Vec::new();
+    while let Some((item, older)) = items.split_first() {
+        let count = count_steps(item, older).filter(|_| !options.is_wide);
+        let (steps, rest) = older.split_at(count.unwrap_or(0));
+        let startup = steps.iter().find_map(|step| step.body["startup_ms"].as_u64());
+        rows.push((item, summarize(item) + &startup.map(|ms| format!(", restarted in {ms} ms")).unwrap_or_default()));
+        items = rest;
+    }
+    rows
+}
+
+/// Returns the number of older events that led to `item`, if it ends a change or shutdown in which nothing went wrong.
+fn count_steps(item: &HistoryItem, older: &[HistoryItem]) -> Option<usize> {
+    if item.body["reason"] == "goodbye" {
+        let is_stopping = |step: &&HistoryItem| {
+            let reason = scalar(&step.body["last_error"]).or_else(|| scalar(&step.body["status"]));
+            matches!(reason.as_deref(), Some("StatusStopping" | "StatusStopped" | "Supervisor is shutdown"))
+        };
+        return Some(older.iter().take_while(is_stopping).count());
+    }
+    let has_status = |item: &HistoryItem, status: &str| item.kind == "config_status" && item.body["status"] == status;
+    if !has_status(item, "applied") {
+        return None;
+    }
+    let is_routine = |step: &HistoryItem| step.kind == "effective_config" || step.body["healthy"] == true;
+    let (index, start) = older.iter().enumerate().find(|(_, step)| !is_routine(step))?;
+    (has_status(start, "applying") && start.body["hash"] == item.body["hash"]).then_some(index + 1)
 }
 
 /// Summarizes an event in one line. Its body is a stored document, whose fields depend on its kind.
@@ -69,6 +105,7 @@ fn summarize(item: &HistoryItem) -> String {
             let startup = body_field("startup_ms").map(|ms| format!(", started in {ms} ms"));
             Some(summary + &startup.unwrap_or_default())
         }
+        "config_status" if item.body["status"] == "unset" => Some("no configuration from Ampora".to_owned()),
         "config_status" => {
             let status = body_field("status").unwrap_or_default();
             let version = item.version.as_ref().map_or(hash, cell);
@@ -89,4 +126,47 @@ fn summarize(item: &HistoryItem) -> String {
         _ => None,
     };
     optional(summary)
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_time::WallTime;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn summaries(is_healthy: bool, applying: &str, is_wide: bool) -> Vec<String> {
+        let events = [
+            ("config_status", json!({"status": "applied", "hash": "ab"})),
+            ("health", json!({"healthy": is_healthy, "startup_ms": 900})),
+            ("effective_config", json!({"hash": "ef"})),
+            ("config_status", json!({"status": "applying", "hash": applying})),
+            ("config_status", json!({"status": "unset", "hash": ""})),
+        ];
+        summaries_of(events, is_wide)
+    }
+
+    fn summaries_of<const N: usize>(events: [(&str, Value); N], is_wide: bool) -> Vec<String> {
+        let items = events.map(|(kind, body)| {
+            let (at, stream) = (String::new(), String::new());
+            HistoryItem { at, node: 1, seq: 1, stream, kind: kind.to_owned(), body, version: None }
+        });
+        rows(&items, &RenderOptions { is_wide, now: WallTime::ZERO }).into_iter().map(|(_, summary)| summary).collect()
+    }
+
+    #[test]
+    fn an_orderly_shutdown_hides_only_its_own_bad_health() {
+        let stopping = |error| ("health", json!({"healthy": false, "status": "StatusStopping", "last_error": error}));
+        let goodbye = ("disconnected", json!({"reason": "goodbye"}));
+        let events = [goodbye, stopping("Supervisor is shutdown"), stopping(""), stopping("no space")];
+        assert_eq!(summaries_of(events, false), ["goodbye", "unhealthy: no space"]);
+    }
+
+    #[test]
+    fn only_a_change_that_went_well_is_one_row() {
+        assert_eq!(summaries(true, "ab", false), ["applied ab, restarted in 900 ms", "no configuration from Ampora"]);
+        assert_eq!(summaries(false, "ab", false).len(), 5);
+        assert_eq!(summaries(true, "cd", false).len(), 5);
+        assert_eq!(summaries(true, "ab", true).len(), 5);
+    }
 }

@@ -40,3 +40,14 @@ it('any other change keeps its rows', () => {
     'Applied edge@3',
   ])
 })
+
+it('hides only the bad health that an orderly shutdown causes', () => {
+  const stopping = ['Supervisor is shutdown', '', 'no space'].map((last_error) => ({
+    kind: 'health',
+    body: { healthy: false, status: 'StatusStopping', last_error },
+  }))
+  const details = (reason: string) =>
+    timeline([{ kind: 'disconnected', body: { reason } }, ...stopping] as HistoryEvent[]).map((row) => row.detail)
+  expect(details('goodbye')).toEqual(['The agent shut down.', 'no space'])
+  expect(details('lost')).toHaveLength(4)
+})
