@@ -6,6 +6,9 @@ use serde_json::Value;
 
 use super::text::escape_lines;
 
+/// The fields that identify a row. Their columns come first.
+const LEADING: [&str; 5] = ["at", "id", "instance_uid", "name", "seq"];
+
 /// The fields of one row, by their path, such as `health.status`.
 type Row<'a> = BTreeMap<String, &'a Value>;
 
@@ -17,6 +20,8 @@ pub(super) fn of(response: &Value) -> String {
         flatten(String::new(), item, row);
     }
     let headings: BTreeSet<_> = rows.iter().flat_map(Row::keys).collect();
+    let mut headings: Vec<_> = headings.into_iter().collect();
+    headings.sort_by_key(|heading| !LEADING.contains(&heading.as_str()));
     let cells = |row: &Row<'_>| line(headings.iter().map(|heading| row.get(*heading).copied().map(cell)));
     let head = (!headings.is_empty()).then(|| line(headings.iter().map(|heading| Some(text_cell(heading)))));
     head.into_iter().chain(rows.iter().map(cells)).collect()
@@ -60,7 +65,7 @@ mod tests {
     #[test]
     fn every_field_of_any_item_has_a_column() {
         let items = json!([{"name": "a", "labels": {"env": "x"}, "n": -1}, {"name": "b", "n": null, "parts": ["c"]}]);
-        assert_eq!(of(&json!({"items": items})), "labels.env,n,name,parts\r\nx,-1,a,\r\n,,b,\"[\"\"c\"\"]\"\r\n");
+        assert_eq!(of(&json!({"items": items})), "name,labels.env,n,parts\r\na,x,-1,\r\nb,,,\"[\"\"c\"\"]\"\r\n");
         assert_eq!(of(&json!({"name": "a"})), "name\r\na\r\n");
         assert_eq!(of(&json!({"items": []})), "");
     }

@@ -299,6 +299,14 @@ fn request_body(args: &PutArgs) -> Result<PutGroup, ClientError> {
     })
 }
 
+/// Names the rollout in which agents failed, because those that have gone back also count as confirmed.
+fn failed_text(group: &Group) -> String {
+    match (group.failed, &group.latest_rollout) {
+        (failed @ 1.., Some(id)) => format!("{failed} in rollout {}", cell(id)),
+        (failed, _) => failed.to_string(),
+    }
+}
+
 fn list_text(list: &GroupList, options: &RenderOptions) -> String {
     Table::new(&list.items, options)
         .regions(list.incomplete.as_deref(), |group| group.region.as_ref())
@@ -310,7 +318,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .column("AGENTS", connected_text)
         .column("CONFIRMED", |group| group.confirmed)
         .column("TO CHANGE", |group| group.affected)
-        .column("FAILED", |group| group.failed)
+        .column("FAILED", failed_text)
         .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
         .wide("TELEMETRY", |group| group.telemetry)
         .wide("SETTLED", |group| optional(group.settled.as_ref()))

@@ -25,6 +25,8 @@ pub(super) fn summarize(old_state: &Value, new_state: &Value) -> String {
         fields.collect::<Vec<_>>().join(", ")
     };
     let text = match (old_state.as_object(), new_state.as_object()) {
+        // The labels of an agent are a list.
+        (None, None) if old_state != new_state => format!("{} -> {}", list_text(old_state), list_text(new_state)),
         (None, None) => String::new(),
         (None, Some(_)) => join_fields(&after),
         (Some(_), None) => match join_fields(&before).as_str() {
@@ -34,6 +36,13 @@ pub(super) fn summarize(old_state: &Value, new_state: &Value) -> String {
         (Some(_), Some(_)) => format_differences(&before, &after),
     };
     if text.is_empty() { "-".to_owned() } else { text }
+}
+
+/// Formats a state that has no fields.
+fn list_text(state: &Value) -> String {
+    let items = state.as_array().map_or(std::slice::from_ref(state), Vec::as_slice);
+    let texts: Vec<_> = items.iter().filter_map(scalar).collect();
+    if texts.is_empty() { "none".to_owned() } else { texts.join(", ") }
 }
 
 /// Lists each changed field as `name old -> new`.
@@ -96,6 +105,7 @@ mod tests {
             "configuration edge@6, pace slow-start, priority 0, selector env=prod"
         );
         assert_eq!(change(json!({"name": "ci", "role": "viewer"}), Value::Null), "was name ci, role viewer");
+        assert_eq!(change(json!([]), json!(["a=b", "c=d"])), "none -> a=b, c=d");
         assert_eq!(change(Value::Null, Value::Null), "-");
         assert_eq!(change(group_json(1, 0), group_json(1, 0)), "-");
     }
