@@ -14,6 +14,12 @@ const entry = (part: Partial<Activity>): Activity => ({
 const runs = (version: number) => ({ assignment: { next: { configuration: 'edge', version } } })
 
 describe('an entry of the activity', () => {
+  it('names the agent', () => {
+    const text = (action: string) => activityView(entry({ action, agent_name: 'web-1' })).text
+    expect(text('agent.stream_logs')).toBe('asked for the log of web-1')
+    expect(text('dispatch.create')).toBe('sent a dispatch to web-1')
+  })
+
   it('says more to those who see what was before and after', () => {
     expect(activityView(entry({})).text).toBe('changed group prod')
     expect(activityView(entry({ before: runs(1), after: runs(2) })).text).toBe('assigned edge@2 to prod')
