@@ -16,7 +16,7 @@ const runs = (version: number) => ({ assignment: { next: { configuration: 'edge'
 describe('an entry of the activity', () => {
   it('names the agent', () => {
     const text = (action: string) => activityView(entry({ action, agent_name: 'web-1' })).text
-    expect(text('agent.stream_logs')).toBe('asked for the log of web-1')
+    expect(text('agent.stream_logs')).toBe('switched the log stream of web-1')
     expect(text('dispatch.create')).toBe('sent a dispatch to web-1')
   })
 

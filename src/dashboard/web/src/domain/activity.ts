@@ -105,7 +105,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'notification.put': ({ target }) => `saved notification ${target}`,
   'notification.delete': ({ target }) => `deleted notification ${target}`,
   'agent.label': ({ target }) => `changed the labels of ${target}`,
-  'agent.stream_logs': ({ target }) => `asked for the log of ${target}`,
+  'agent.stream_logs': ({ target }) => `switched the log stream of ${target}`,
   'agent.forget': ({ target }) => `removed agent ${target}`,
   'agent.revoke': ({ target }) => `revoked ${target}`,
   'agent.reset_credential': ({ target }) => `reset the credential of ${target}`,
