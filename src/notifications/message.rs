@@ -66,8 +66,8 @@ impl From<&Notice> for Message {
     fn from(notice: &Notice) -> Self {
         let (group, predicate) = (notice.group.as_deref(), predicate(notice.kind));
         let (subject, reason, page, mut data) = match &notice.subject {
-            Subject::Rollout { id, configuration, version, actor, reason, confirmed, stranded } => (
-                format!("The rollout of {configuration}@{version} to {}", group.unwrap_or_default()),
+            Subject::Rollout { id, configuration, version, title, actor, reason, confirmed, stranded } => (
+                format!("The rollout of {title} to {}", group.unwrap_or_default()),
                 rollout_reason(notice.kind, actor, &redact::text(reason), (*confirmed, *stranded)),
                 format!("/rollouts/{id}"),
                 json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
@@ -185,7 +185,16 @@ mod tests {
 
     fn rollout(reason: &str) -> Subject {
         let (configuration, actor, reason) = ("edge".into(), "ada".into(), reason.into());
-        Subject::Rollout { id: RolloutId(52), configuration, version: 2, actor, reason, confirmed: 3, stranded: 0 }
+        Subject::Rollout {
+            id: RolloutId(52),
+            configuration,
+            version: 2,
+            title: "edge@2+logs@4".into(),
+            actor,
+            reason,
+            confirmed: 3,
+            stranded: 0,
+        }
     }
 
     #[test]
@@ -196,7 +205,7 @@ mod tests {
             "type": "rollout.rolling_back",
             "timestamp": "2023-11-14T22:13:20.000Z",
             "cluster": "eu",
-            "text": "The rollout of edge@2 to prod is being rolled back.",
+            "text": "The rollout of edge@2+logs@4 to prod is being rolled back.",
             "reason": "refused: password=[REDACTED]",
             "link": "https://ampora.example/rollouts/52",
             "data": {"group": "prod", "team": "pay", "rollout": "52", "configuration": "edge", "version": 2},
@@ -241,7 +250,7 @@ mod tests {
     #[test]
     fn an_agents_text_stays_inside_its_code_block_in_slack() {
         let message = body(MessageFormat::Slack, NoticeKind::RolloutPaused, rollout("bad `key` in <receiver> & more"));
-        let expected = "[eu] The rollout of edge@2 to prod is paused. <https://ampora.example/rollouts/52|Open in Ampora>\n\
+        let expected = "[eu] The rollout of edge@2+logs@4 to prod is paused. <https://ampora.example/rollouts/52|Open in Ampora>\n\
                         ```\nbad 'key' in &lt;receiver&gt; &amp; more\n```";
         assert_eq!(message["text"], expected);
     }

@@ -133,6 +133,8 @@ pub enum Subject {
         configuration: Arc<str>,
         /// The number of the version.
         version: u32,
+        /// The version with the first parts and secrets that the rollout changes, as in `edge@3+logs@2`.
+        title: Arc<str>,
         /// The actor that caused the event.
         actor: Arc<str>,
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.

@@ -59,7 +59,16 @@ pub(crate) fn rows() -> Vec<Row> {
     ];
     let (configuration, actor, reason) = ("edge".into(), "admin".into(), "paused".into());
     let subjects = [
-        Subject::Rollout { id: RolloutId(14), configuration, version: 2, actor, reason, confirmed: 15, stranded: 16 },
+        Subject::Rollout {
+            id: RolloutId(14),
+            configuration,
+            version: 2,
+            title: "edge@2".into(),
+            actor,
+            reason,
+            confirmed: 15,
+            stranded: 16,
+        },
         Subject::Loss(loss()),
         Subject::Node { id: NodeId(17), name: "one".into() },
         super::approval::subject(),

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::fleet::Fleet;
 use crate::fleet::context::Context;
+use crate::fleet::{Fleet, rollouts};
 use crate::records::{NoticeKind, Rollout, RolloutState, StageState, Subject};
 
 impl Fleet {
@@ -16,6 +16,7 @@ impl Fleet {
             id: rollout.id,
             configuration: Arc::clone(&rollout.to.configuration),
             version: rollout.to.version,
+            title: rollouts::subject(rollout).into(),
             actor: Arc::clone(cx.actor),
             reason: Arc::clone(&rollout.reason),
             confirmed: rollout.progress.counts.confirmed,

@@ -175,7 +175,7 @@ impl super::Derived {
 }
 
 /// Names the configuration of a rollout, with the first parts and secrets that the rollout changes.
-fn subject(rollout: &Rollout) -> String {
+pub(super) fn subject(rollout: &Rollout) -> String {
     const NAMED_MAX: usize = 3;
     let Rollout { from, to, .. } = rollout;
     let parts = to.parts().iter().filter(|part| from.as_ref().is_none_or(|from| !from.parts().contains(part)));
