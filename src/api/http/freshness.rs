@@ -10,6 +10,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, Method, Uri};
 
 use crate::Api;
+use crate::http::index::with_bounded_wait;
 use crate::http::problem::{Code, Problem};
 
 /// The query parameter that requests a linearizable read.
@@ -28,20 +29,20 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
     if request.method() != Method::GET {
         return next.run(request).await;
     }
-    match split_consistent(request.uri()) {
-        Ok((consistent, uri)) => {
-            *request.uri_mut() = uri;
-            if consistent && let Err(error) = api.backend.read_barrier().await {
-                return Problem::from(error).into_response();
-            }
-        }
+    let (consistent, uri) = match split_consistent(request.uri()) {
+        Ok(split) => split,
         Err(problem) => return problem.into_response(),
+    };
+    *request.uri_mut() = uri;
+    if consistent && let Err(error) = api.backend.read_barrier().await {
+        return Problem::from(error).into_response();
     }
     // Read the status first, so that the response is at least as current as its headers claim.
     let status = api.backend.status();
-    let mut response = next.run(request).await;
+    let read = next.run(request);
+    let (mut response, outdated_at) = if consistent { (read.await, None) } else { with_bounded_wait(read).await };
     let headers = response.headers_mut();
-    headers.insert(APPLIED_INDEX, HeaderValue::from(status.applied_index));
+    headers.insert(APPLIED_INDEX, HeaderValue::from(status.applied_index.min(outdated_at.unwrap_or(u64::MAX))));
     if let Some(contact_ms) = status.leader_contact_ms {
         headers.insert(LEADER_CONTACT, HeaderValue::from(contact_ms));
     }

@@ -1,6 +1,8 @@
 //! Maintains the in-memory index of agents that the handlers and the event stream query.
 
+use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_live::index::AgentIndex;
 use ampora_live::state::StateContext;
@@ -14,9 +16,26 @@ use crate::http::problem::Problem;
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
+/// The time for which an ordinary read waits for the index. After a change of a group with a million members, the update
+/// takes longer, and that is when operators need to see the fleet.
+const READ_WAIT_MAX: Duration = Duration::from_secs(5);
+
+tokio::task_local! {
+    /// Set during [`with_bounded_wait`]. The last log entry of the first outdated index that the request has used.
+    static OUTDATED_AT: Cell<Option<u64>>;
+}
+
+/// Runs a read that takes the previous index instead of waiting longer than [`READ_WAIT_MAX`]. If it has done so, also
+/// returns the last log entry of that index.
+pub(super) async fn with_bounded_wait<T>(read: impl Future<Output = T>) -> (T, Option<u64>) {
+    OUTDATED_AT.scope(Cell::new(None), async { (read.await, OUTDATED_AT.with(Cell::get)) }).await
+}
+
 /// The latest index, and the limits on its use.
 pub(crate) struct SharedIndex {
-    index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
+    /// `None` until the first update has ended.
+    latest: parking_lot::Mutex<Option<Arc<AgentIndex>>>,
+    update_lock: Arc<tokio::sync::Mutex<()>>,
     scan_permits: Arc<Semaphore>,
     /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
     count_limiter: Arc<Semaphore>,
@@ -25,7 +44,8 @@ pub(crate) struct SharedIndex {
 impl Default for SharedIndex {
     fn default() -> Self {
         Self {
-            index: Arc::default(),
+            latest: parking_lot::Mutex::default(),
+            update_lock: Arc::default(),
             scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
             count_limiter: Arc::new(Semaphore::new(1)),
         }
@@ -44,7 +64,8 @@ impl Api {
         }
     }
 
-    /// Returns the agent index, updated with every log entry that this node had applied before the call.
+    /// Returns the agent index, updated with every log entry that this node had applied before the call, except
+    /// [`with_bounded_wait`].
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let whole = self.whole().whole_index().await?;
         Ok(match self.team() {
@@ -54,18 +75,36 @@ impl Api {
     }
 
     async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
-        let min_applied_index = self.backend.view().applied_index;
-        let mut index = Arc::clone(&self.shared_index.index).lock_owned().await;
+        let mut update = std::pin::pin!(self.update_index());
+        if let Ok(outdated_at) = OUTDATED_AT.try_with(Cell::get) {
+            let wait = if outdated_at.is_some() { Duration::ZERO } else { READ_WAIT_MAX };
+            if let Ok(updated) = tokio::time::timeout(wait, &mut update).await {
+                return updated;
+            }
+            if let Some(index) = self.shared_index.latest.lock().clone() {
+                OUTDATED_AT.with(|at| at.set(outdated_at.or(Some(index.applied_index))));
+                return Ok(index);
+            }
+        }
+        update.await
+    }
+
+    async fn update_index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        let (min_applied_index, shared) = (self.backend.view().applied_index, Arc::clone(&self.shared_index));
+        let guard = Arc::clone(&shared.update_lock).lock_owned().await;
+        let index = shared.latest.lock().clone().unwrap_or_default();
         let context = self.state_context();
         let standings = self.backend.flow().standings.clone();
         if index.is_current(min_applied_index, context, &standings) {
-            return Ok(Arc::clone(&index));
+            return Ok(index);
         }
         let view = self.backend.view();
         // The blocking thread owns the lock guard, so the updated index is stored even if the request is cancelled.
         blocking(move || {
-            *index = Arc::new(index.advance(&view.fleet, view.applied_index, context, &standings));
-            Arc::clone(&index)
+            let updated = Arc::new(index.advance(&view.fleet, view.applied_index, context, &standings));
+            *shared.latest.lock() = Some(Arc::clone(&updated));
+            drop(guard);
+            updated
         })
         .await
     }
@@ -90,5 +129,27 @@ impl Api {
             query(index)
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestApp;
+
+    #[tokio::test]
+    async fn only_a_consistent_read_waits_for_a_long_update() {
+        let app = TestApp::new();
+        let before = app.get("/summary").await.ok(200);
+        let long_update = app.api.shared_index.update_lock.lock().await;
+        app.add_agent(1, &[]);
+        let ordinary = async {
+            let response = tokio::time::timeout(10 * READ_WAIT_MAX, app.get("/summary")).await.unwrap();
+            drop(long_update);
+            response
+        };
+        let (consistent, ordinary) = tokio::join!(app.get("/summary?consistent=true"), ordinary);
+        assert_eq!([&ordinary, &consistent].map(|it| it.ok(200)["agents"]["total"].clone()), [0, 1]);
+        assert_eq!(ordinary.header("ampora-applied-index"), before["applied_index"].to_string());
     }
 }
