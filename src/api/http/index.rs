@@ -67,11 +67,14 @@ impl Api {
     /// Returns the agent index, updated with every log entry that this node had applied before the call, except
     /// [`with_bounded_wait`].
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
-        let whole = self.whole().whole_index().await?;
-        Ok(match self.team() {
+        Ok(self.visible_part(self.whole().whole_index().await?))
+    }
+
+    fn visible_part(&self, whole: Arc<AgentIndex>) -> Arc<AgentIndex> {
+        match self.team() {
             Some(team) => Arc::new(whole.narrowed(team)),
             None => whole,
-        })
+        }
     }
 
     async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
@@ -121,9 +124,12 @@ impl Api {
         &self,
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
+        // A query holds no permit while it waits for the index, and no old index while it waits for a permit.
+        self.whole().whole_index().await?;
         let limiter_permit = OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
         let permit = Arc::clone(&self.shared_index.scan_permits).acquire_owned().await;
-        let index = self.index().await?;
+        let latest = self.shared_index.latest.lock().clone();
+        let index = self.visible_part(latest.unwrap_or_default());
         blocking(move || {
             let _permits = (limiter_permit, permit);
             query(index)
@@ -143,12 +149,15 @@ mod tests {
         let before = app.get("/summary").await.ok(200);
         let long_update = app.api.shared_index.update_lock.lock().await;
         app.add_agent(1, &[]);
+        let lists = futures_util::future::join_all((0..SCANS_MAX).map(|_| app.get("/agents?consistent=true")));
         let ordinary = async {
-            let response = tokio::time::timeout(10 * READ_WAIT_MAX, app.get("/summary")).await.unwrap();
+            let reads = async { tokio::join!(app.get("/summary"), app.get("/agents")) };
+            let (response, list) = tokio::time::timeout(10 * READ_WAIT_MAX, reads).await.unwrap();
+            list.ok(200);
             drop(long_update);
             response
         };
-        let (consistent, ordinary) = tokio::join!(app.get("/summary?consistent=true"), ordinary);
+        let (_, consistent, ordinary) = tokio::join!(lists, app.get("/summary?consistent=true"), ordinary);
         assert_eq!([&ordinary, &consistent].map(|it| it.ok(200)["agents"]["total"].clone()), [0, 1]);
         assert_eq!(ordinary.header("ampora-applied-index"), before["applied_index"].to_string());
     }
