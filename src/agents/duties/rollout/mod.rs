@@ -29,6 +29,9 @@ use crate::duties::leases::LeaseGuard;
 /// The minimum pause between rounds, during which changes accumulate.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
+/// The maximum pause. The census of a large fleet takes seconds on a busy node, and a rollback must not wait for minutes.
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
+
 /// The pause after a round, as a multiple of the time that its census took. Limits the duty to 5% of a core.
 const PAUSE_FACTOR: u32 = 20;
 
@@ -92,7 +95,7 @@ async fn run_rounds(
         }
         drop(outdated);
         drop(view);
-        tokio::time::sleep(ROUND_PAUSE.max(census_time.saturating_mul(PAUSE_FACTOR))).await;
+        tokio::time::sleep(census_time.saturating_mul(PAUSE_FACTOR).clamp(ROUND_PAUSE, ROUND_PAUSE_MAX)).await;
         let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(server.consensus.fleet_time())));
         tokio::select! {
             () = server.changes.next_rollout() => {}
