@@ -262,7 +262,9 @@ pub(super) fn record_report(
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
             let full = hash_packages(statuses);
-            let hashes = ReportHashes::new(EventKind::Packages, full, hash_counts(aggregate));
+            // An error is an event even without packages.
+            let summary = hash_counts(aggregate).max((!statuses.error_message.is_empty()).into());
+            let hashes = ReportHashes::new(EventKind::Packages, full, summary);
             observe(hashes, &|| AgentEvent::Packages(statuses.encode_to_vec().into()));
         }
     });
@@ -347,9 +349,11 @@ fn hash_status(config: &ConfigReport) -> u64 {
     hash(&(&config.hash, config.status as u8, error))
 }
 
+/// Every supervisor reports that it has no packages. That has the hash of no report, so it causes no event.
 fn hash_counts(aggregate: &PackageAggregate) -> u64 {
     let PackageAggregate { offered_hash, installed, pending, failed } = aggregate;
-    hash(&(offered_hash, installed, pending, failed))
+    let is_empty = offered_hash.is_empty() && [installed, pending, failed] == [&0; 3];
+    if is_empty { 0 } else { hash(&(offered_hash, installed, pending, failed)) }
 }
 
 /// Hashes a health tree without its timestamps, which change constantly.

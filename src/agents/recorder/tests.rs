@@ -138,6 +138,29 @@ fn repeated_reports_are_recorded_once() {
 }
 
 #[test]
+fn an_empty_list_of_packages_is_recorded_only_after_another_list_or_with_an_error() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        let server = nodes.node(1);
+        let empty = |error: &str| wire::AgentToServer {
+            package_statuses: Some(wire::PackageStatuses { error_message: error.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let cases =
+            [(1_u64, vec![empty("")], 0), (2, vec![empty("no room")], 1), (3, vec![packages("1", 0.5), empty("")], 2)];
+        for (number, reports, events) in cases {
+            let mut agent = TestAgent::new(server, u128::from(number), number);
+            agent.connect().await;
+            take_kinds(server);
+            for report in reports {
+                agent.send(report).await;
+            }
+            assert_eq!(take_kinds(server), vec![EventKind::Packages; events]);
+        }
+    });
+}
+
+#[test]
 fn capabilities_are_recorded_with_the_description() {
     run(async {
         let nodes = TestNodes::start(1).await;
