@@ -97,7 +97,7 @@ fn publish(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) {
     let digests = telemetry.digests.current(fleet, server.clock.boot_time());
     let mut figures = Figures::default();
     figures.at = old.figures.at;
-    digests.values().for_each(|digest| figures.merge(&digest.figures));
+    digests.values().for_each(|digest| figures.merge(&digest.figures.within(fleet)));
     let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
     let mut missing = other_nodes(server, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));

@@ -246,6 +246,7 @@ pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) ->
             true
         });
     }
+    digest.figures.note_teams(fleet);
     digest
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_flow::{Delta, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
+use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,8 @@ impl SharedLoss {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Figures {
     sums: Sums,
+    /// The team that each group had when it was summed. Another team may have taken the name since.
+    teams: BTreeMap<Arc<str>, Option<Arc<str>>>,
     /// The arrival of the newest export, which may be too old to count in the rates.
     pub at: Option<WallTime>,
     /// The places at which data is lost.
@@ -95,6 +98,7 @@ impl Figures {
     /// Adds the figures of other agents.
     pub fn merge(&mut self, other: &Self) {
         self.sums.merge(&other.sums);
+        self.teams.extend(other.teams.clone());
         self.at = self.at.max(other.at);
         for (Place { destination, signal, group }, loss) in &other.losses {
             self.add_loss(self.place(group, destination.as_ref(), *signal), *loss);
@@ -104,13 +108,26 @@ impl Figures {
         }
     }
 
-    /// Returns the figures of the groups that `is_kept` accepts.
+    /// Notes the teams of the groups in `fleet`, from which the figures were summed.
+    pub fn note_teams(&mut self, fleet: &Fleet) {
+        let names = self.sums.groups().keys().chain(self.losses.keys().map(|place| &place.group));
+        self.teams = names.filter_map(|name| Some((Arc::clone(name), fleet.group(name)?.team.clone()))).collect();
+    }
+
+    /// Returns the figures that belong to `fleet`, which may be narrowed to a team. A group must still have the team
+    /// that was noted.
     #[must_use]
-    pub fn of_groups(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+    pub fn within(&self, fleet: &Fleet) -> Self {
+        let is_kept = |name: &str| match fleet.group(name) {
+            Some(group) => self.teams.get(name).is_none_or(|team| *team == group.team),
+            None => fleet.scope().is_none(),
+        };
+        let teams = self.teams.iter().filter(|(name, _)| is_kept(name));
         let losses = self.losses.iter().filter(|(place, _)| is_kept(&place.group));
         let queues = self.queues.iter().filter(|(place, _)| is_kept(&place.group));
         Self {
-            sums: self.sums.of_groups(&is_kept),
+            sums: self.sums.of_groups(is_kept),
+            teams: teams.map(|(name, team)| (Arc::clone(name), team.clone())).collect(),
             at: self.at,
             losses: losses.map(|(place, loss)| (place.clone(), *loss)).collect(),
             queues: queues.map(|(place, queue)| (place.clone(), *queue)).collect(),

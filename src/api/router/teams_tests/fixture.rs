@@ -110,7 +110,9 @@ impl TwoTeams {
         send(&app, "admin", Method::PUT, &format!("/notifications/{MARK}-of-no-team"), url).await;
         let theirs = plant(&app, THEIRS, 0xbad0).await;
         let ours = plant(&app, OURS, 1).await;
-        app.set_flow(board());
+        let mut board = board();
+        board.figures.note_teams(&app.memory.view().fleet);
+        app.set_flow(board);
         Self { app, ours, theirs }
     }
 

@@ -1,5 +1,7 @@
 //! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
 
+use ampora_flow::Signal;
+use ampora_live::flow::{Board, Place, SharedLoss};
 use ampora_raft::ids::KeyId;
 use ampora_raft::proposal::{NoteLosses, PutKeyring};
 use ampora_raft::records::{GroupLoss, Role};
@@ -9,7 +11,7 @@ use serde_json::{Value, json};
 use super::fixture::{MARK, OURS, SHARED, THEIRS, TwoTeams, send};
 use crate::http::backend::Backend;
 use crate::http::settings::Settings;
-use crate::testing::TestApp;
+use crate::testing::{TestApp, WALL_TIME};
 
 async fn read(app: &TestApp, token: &str, path: &str) -> Value {
     app.request(Method::GET, &format!("/api/v1{path}")).role(token).send().await.ok(200)
@@ -192,6 +194,22 @@ async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
     let path = format!("/flow?filter=group%3D{OURS}&since=24h");
     assert_ne!(read(&app, "admin", &path).await["series"], read(&app, OURS, &path).await["series"]);
+}
+
+#[tokio::test]
+async fn a_team_that_takes_the_name_of_a_group_does_not_see_its_last_figures() {
+    let app = TwoTeams::without_objects().await;
+    send(&app, THEIRS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
+    let mut board = Board::default();
+    let place = Place { destination: Some("logs.example:443".into()), signal: Signal::Logs, group: "web".into() };
+    board.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
+    board.figures.note_teams(&app.memory.view().fleet);
+    app.set_flow(board);
+    let sees_loss = async |team| read(&app, team, "/summary").await.to_string().contains("logs.example");
+    assert!(sees_loss(THEIRS).await);
+    assert_eq!(app.as_admin(Method::DELETE, "/groups/web").send().await.status, 204);
+    send(&app, OURS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
+    assert!(!sees_loss(OURS).await);
 }
 
 #[tokio::test]
