@@ -61,6 +61,10 @@ pub struct AuditRecord {
     pub actor: Arc<str>,
     /// The state after the change. Bodies are represented by their hashes.
     pub after: Value,
+    /// The current name of the agent that the action concerns. It is not part of the record, and is not hashed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub agent_name: Option<Arc<str>>,
     /// The wall time of the change.
     pub at: String,
     pub at_ms: u64,

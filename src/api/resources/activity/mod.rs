@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AuditRecord, Role};
 use ampora_rest::activity::{Activity, ActivityList, ActivityQuery, LIST_ACTIVITY};
 use ampora_view::redact;
@@ -23,7 +22,6 @@ use crate::http::paging::PageRequest;
 use crate::http::problem::Problem;
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::agent_name;
 use crate::resources::audit::{self, ScanStep};
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
@@ -118,12 +116,10 @@ fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
     let after = redacted_state(&record.after);
     let message = event_names.and_then(|_| after["reason"].as_str());
     let message = message.map(str::to_owned);
-    let agent =
-        if record.action.starts_with("agent.") { Some(&*record.target) } else { after["target"]["agent"].as_str() };
     Activity {
         action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
         actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
-        agent_name: agent.and_then(|uid| agent_name(fleet, InstanceUid::parse_str(uid).ok()?)),
+        agent_name: audit::concerned_agent(fleet, record, &after),
         at: rfc3339(record.at),
         before: is_admin.then(|| redacted_state(&record.before)),
         from: is_admin.then(|| Arc::clone(&record.from)),

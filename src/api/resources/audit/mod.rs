@@ -13,7 +13,7 @@ use ampora_time::WallTime;
 use axum::Json;
 use axum::extract::State;
 
-pub(crate) use self::record::parse_state;
+pub(crate) use self::record::{concerned_agent, parse_state};
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, parse_time_parameter};
@@ -118,7 +118,7 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
     let mut items = Vec::new();
     let next_token = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
         items.push(match row {
-            Ok(Some(record)) if filter.matches(&record) => record::describe(&record),
+            Ok(Some(record)) if filter.matches(&record) => record::describe(&view.fleet, &record),
             Ok(Some(_)) => return ScanStep::Skip,
             // The record belongs to others.
             Ok(None) if api.team().is_some() => return ScanStep::Skip,

@@ -1,17 +1,24 @@
 //! Converts audit records to their form in the API.
 
+use std::sync::Arc;
+
 use ampora_base::timestamp::rfc3339;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::AuditRecord;
 use ampora_rest::audit::{self as rest, AuditDamaged, AuditItem};
 use serde_json::Value;
 
 use crate::http::extract::TOKEN_SEPARATOR;
+use crate::resources::agents::agent_name;
 
-pub(super) fn describe(record: &AuditRecord) -> AuditItem {
+pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
+    let after = parse_state(&record.after);
     AuditItem::Record(Box::new(rest::AuditRecord {
         action: record.action.clone(),
         actor: record.actor.clone(),
-        after: parse_state(&record.after),
+        agent_name: concerned_agent(fleet, record, &after),
+        after,
         at: rfc3339(record.at),
         at_ms: record.at.as_ms(),
         before: parse_state(&record.before),
@@ -25,6 +32,12 @@ pub(super) fn describe(record: &AuditRecord) -> AuditItem {
         target: record.target.clone(),
         token_id: record.request_id.rsplit_once(TOKEN_SEPARATOR).map(|(_, token)| token.to_owned()),
     }))
+}
+
+/// Returns the name of the agent that a record concerns. `after` is the parsed state after the change.
+pub(crate) fn concerned_agent(fleet: &Fleet, record: &AuditRecord, after: &Value) -> Option<Arc<str>> {
+    let uid = if record.action.starts_with("agent.") { &*record.target } else { after["target"]["agent"].as_str()? };
+    agent_name(fleet, InstanceUid::parse_str(uid).ok()?)
 }
 
 pub(super) fn damaged(seq: u64, why: &str) -> AuditItem {

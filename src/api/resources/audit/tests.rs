@@ -6,7 +6,7 @@ use ampora_time::{DeadlineTime, WallTime};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::http::backend::ProposeError;
+use crate::http::backend::{Backend, ProposeError};
 use crate::testing::{TestApp, TestResponse, WALL_TIME};
 
 async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
@@ -51,6 +51,15 @@ async fn record_includes_all_hashed_fields() {
     assert_eq!(*newest, expected);
     assert_eq!(oldest["before"], Value::Null);
     assert_eq!(oldest["previous"], "00".repeat(32));
+}
+
+#[tokio::test]
+async fn a_record_about_an_agent_has_its_name() {
+    let app = TestApp::new();
+    let uid = app.add_agent(1, &[("host.name", "web-1")]);
+    let name = app.memory.view().fleet.agent(uid).unwrap().description.name.clone();
+    app.write(Method::PUT, &format!("/agents/{uid}/labels")).json(&json!({"ring": "1"})).send().await.ok(200);
+    assert_eq!(items(&app, "/audit").await[0]["agent_name"], *name);
 }
 
 #[tokio::test]

@@ -111,12 +111,17 @@ fn list_text(list: &AuditList, options: &RenderOptions) -> String {
         })
         .column("ACTOR", |item| optional(readable(item).map(|record| &record.actor)))
         .column("ACTION", |item| optional(readable(item).map(|record| &record.action)))
-        .column("TARGET", |item| optional(readable(item).map(|record| &record.target)))
+        .column("TARGET", |item| optional(readable(item).map(target)))
         .wide("FROM", |item| optional(readable(item).map(|record| &record.from)))
         .wide("TOKEN", |item| optional(readable(item).and_then(|record| record.token_id.as_ref())))
         .wide("REQUEST", |item| optional(readable(item).map(|record| &record.request_id)))
         .column("CHANGE", |item| optional(readable(item).map(change)))
         .render("no records: nothing was changed yet, or nothing matches the filters")
+}
+
+/// An agent chooses its own name, so the name stands only beside the recorded target.
+fn target(record: &AuditRecord) -> String {
+    record.agent_name.as_ref().map_or_else(|| record.target.to_string(), |name| format!("{} ({name})", record.target))
 }
 
 /// Removes the fractional seconds from a timestamp.
