@@ -58,6 +58,8 @@ struct Values<'a> {
     requested: &'a Variables,
     /// The values that no viewer has chosen.
     stored: &'a Variables,
+    /// The release whose values of secrets take the place of the current ones, unless they are revoked.
+    secrets_of: Option<&'a ReleaseRef>,
 }
 
 /// Renders the versions of one change.
@@ -135,7 +137,13 @@ impl<'a> Renderer<'a> {
             put.variables = with_other_names.as_ref().map(hidden::variables);
         }
         let team = group.map_or(put.team.as_ref().or(fleet.scope()), |group| group.team.as_ref());
-        let values = Values { group: &put.name, team, requested: put.variables.as_ref().unwrap_or(stored), stored };
+        let values = Values {
+            group: &put.name,
+            team,
+            requested: put.variables.as_ref().unwrap_or(stored),
+            stored,
+            secrets_of: None,
+        };
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
@@ -145,7 +153,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Completes the target of a revert. A version that the group ran before returns with the values and the parts that
-    /// it had then.
+    /// it had then. Secrets keep their settled values, because a revert follows no plan and must not bring an untried one.
     async fn render_return(
         &mut self,
         name: &Arc<str>,
@@ -158,7 +166,8 @@ impl<'a> Renderer<'a> {
         let known = known.filter(|it| fleet.release(it.id).is_some());
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
-        self.render(to, &parts, Values { group: name, team: group.team.as_ref(), requested: stored, stored }).await
+        let (team, secrets_of) = (group.team.as_ref(), group.settled.as_ref());
+        self.render(to, &parts, Values { group: name, team, requested: stored, stored, secrets_of }).await
     }
 
     /// Renders a version with its parts, and pins their numbers.
@@ -257,7 +266,7 @@ impl<'a> Renderer<'a> {
         } else {
             (visible, hidden::hash(self.fleet, &files))
         };
-        let used = secrets::resolve(self.fleet, values.team, &found, &filled)?;
+        let used = secrets::resolve(self.fleet, values.team, &found, &filled, values.secrets_of)?;
         let source = composition::source(found.template, hash, &filled, used);
         Ok(RenderedVersion { found, source, variables: filled.used_variables().clone(), files })
     }

@@ -45,6 +45,7 @@ named_enum! {
         SecretsKeyNotExported = "secrets_key_not_exported",
         SecretsLost = "secrets_lost",
         SecretsRevoked = "secrets_revoked",
+        SecretsOutdated = "secrets_outdated",
         NotificationFailing = "notification_failing",
     }
 }

@@ -4,4 +4,5 @@ mod put;
 mod uses;
 
 pub use self::put::SecretRequest;
+pub use self::uses::outdated_secrets;
 pub(crate) use self::uses::{Values, check_invited, key_warning, resolve, warnings};

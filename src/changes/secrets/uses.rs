@@ -8,7 +8,7 @@ use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
 use ampora_collector::template::{Place, Template, ValueKind};
 use ampora_raft::fleet::Fleet;
-use ampora_raft::records::{Group, ReleaseRef, SecretValue, UsedSecrets};
+use ampora_raft::records::{Group, ReleaseRef, Secret, SecretValue, UsedSecrets};
 use ampora_raft::selector::Selector;
 use ampora_rest::problem::ProblemDetail;
 use ampora_rollouts::impact::Impact;
@@ -20,7 +20,8 @@ use crate::{ChangeContext, ChangeError};
 /// The maximum number of warnings about one change.
 const WARNINGS_MAX: usize = 20;
 
-/// Returns the current values of a team's secrets to which a version refers.
+/// Returns the values of a team's secrets to which a version refers: those of `kept` if they may be offered, and else the
+/// current ones.
 ///
 /// # Errors
 /// Fails if a secret without a default does not exist, or if its value is lost.
@@ -29,6 +30,7 @@ pub(crate) fn resolve(
     team: Option<&Arc<str>>,
     version: &ReleaseRef,
     filled: &Template,
+    kept: Option<&ReleaseRef>,
 ) -> Result<UsedSecrets, ChangeError> {
     let mut used = UsedSecrets::new();
     for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
@@ -37,7 +39,8 @@ pub(crate) fn resolve(
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
             Some(_) | None => {
-                used.insert(name.as_str().into(), secret.map(|secret| secret.value));
+                let kept = kept.and_then(|it| it.secret(name)).filter(|id| fleet.may_offer_value(*id));
+                used.insert(name.as_str().into(), kept.or(secret.map(|secret| secret.value)));
                 continue;
             }
         };
@@ -109,6 +112,7 @@ pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &I
 }
 
 /// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
+/// Also warns of values that a group is given again.
 pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
     let Comparison { before, after, .. } = *comparison;
     let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
@@ -117,7 +121,32 @@ pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>)
         has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
     });
     let warnings: BTreeSet<_> = groups.filter_map(|group| warning(context, after, group)).collect();
-    warnings.into_iter().take(WARNINGS_MAX).collect()
+    retried_values(comparison).into_iter().chain(warnings).take(WARNINGS_MAX).collect()
+}
+
+/// Warns of each current value that a rollback or a revert has taken from a group, and that the change brings back.
+fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
+    let (before, mut warnings) = (comparison.before, Vec::new());
+    for rollout in &comparison.started {
+        let Some(group) = before.group(&rollout.group) else { continue };
+        let retried = outdated_secrets(before, group).filter(|it| rollout.to.secret(&it.name) == Some(it.value));
+        warnings.extend(retried.map(|secret| {
+            format!(
+                "{} also gets the value of the secret {} that was rolled back there: if it is wrong, store another first",
+                group.name, secret.name
+            )
+        }));
+    }
+    warnings
+}
+
+/// Iterates over the secrets of which a group stays on an earlier value that is not revoked.
+pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator<Item = &'a Arc<Secret>> {
+    let used: BTreeSet<_> = fleet.target_release(group).into_iter().flat_map(ReleaseRef::secrets).collect();
+    used.into_iter().filter_map(|(name, value)| {
+        let secret = fleet.secret(group.team.as_ref(), name)?;
+        value.is_none_or(|id| id != secret.value && fleet.may_offer_value(id)).then_some(secret)
+    })
 }
 
 fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {

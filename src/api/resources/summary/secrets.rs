@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_changes::secrets::outdated_secrets;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::ReleaseRef;
 use ampora_rest::summary::{Concern, ConcernCode, ConcernSeverity};
@@ -32,7 +33,7 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
         let text = "The secrets key has not been exported, and no backup contains it".to_owned();
         warning(ConcernCode::SecretsKeyNotExported, text, keyring.since)
     });
-    lost.into_iter().chain(of_revoked_values(fleet)).chain(unexported).collect()
+    lost.into_iter().chain(of_revoked_values(fleet)).chain(of_outdated_values(fleet)).chain(unexported).collect()
 }
 
 /// Returns a concern if groups have settled on a revoked value. It is an error unless rollouts are replacing them all.
@@ -60,6 +61,18 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     let message = Some(format!("New agents get nothing until {remedy}.").into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
     Some(Concern { severity, message, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
+}
+
+/// Returns a concern if a rollback or a revert has left groups with an earlier value, which its issuer may soon end.
+fn of_outdated_values(fleet: &Fleet) -> Option<Concern> {
+    let uses = fleet.groups(None).flat_map(|group| outdated_secrets(fleet, group).map(|secret| (&group.name, secret)));
+    let (groups, secrets): (BTreeSet<_>, Vec<_>) = uses.unzip();
+    let since = secrets.iter().map(|secret| secret.changed_at).min()?;
+    let secrets: BTreeSet<_> = secrets.iter().map(|secret| secret.display_name()).collect();
+    let text = format!("Agents have returned to an earlier value of {}", names(secrets.into_iter()));
+    let message = Some("Their next change brings the current value again. If that is wrong, store another.".into());
+    let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
+    Some(Concern { message, groups, ..warning(ConcernCode::SecretsOutdated, text, since) })
 }
 
 fn names(mut all: impl Iterator<Item = String>) -> String {

@@ -116,3 +116,22 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
     let refused = plan("secret.other", Some("us")).await.unwrap_err();
     assert!(matches!(&refused, ChangeError::SecretMissing { detail, .. } if detail.contains("local operator")));
 }
+
+#[tokio::test]
+async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_back() {
+    let (app, _) = app().await;
+    let is_concern = async || app.get("/summary").await.ok(200)["attention"].to_string().contains("secrets_outdated");
+    put(&app, "?now=routine", json!({"value": "second value"})).await.ok(200);
+    assert!(!is_concern().await);
+    super::roll_back(&app).await;
+    assert!(is_concern().await);
+
+    app.upload_version("prod", &format!("# new\n{EXPORTER}")).await;
+    let next = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&json!({"configuration": {"name": "prod"}}));
+    assert!(next.send().await.ok(200)["effect"]["notes"].to_string().contains("key that was rolled back"));
+    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.ok(200);
+    assert!(app.memory.view().fleet.open_rollout("prod").unwrap().renewed_secrets().is_empty());
+
+    let mended = put(&app, "", json!({"value": "third value"})).await.ok(200);
+    assert!(!mended["effect"]["notes"].to_string().contains("rolled back") && !is_concern().await);
+}
