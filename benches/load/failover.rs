@@ -43,6 +43,8 @@ struct Run<'a> {
     agents: usize,
     /// The leader and its term.
     leadership: (u64, u64),
+    /// The changes of leader or term that the kill did not cause.
+    elections: Vec<String>,
     /// The processor time of each slot at the start of the current phase, in seconds.
     seconds_before: BTreeMap<u8, f64>,
     began_us: u64,
@@ -63,6 +65,7 @@ impl Failover {
         cluster.nodes.iter().try_for_each(|(slot, node)| probe.add(*slot, node))?;
         let mut run = Run {
             leadership: leadership(&cluster).await?,
+            elections: Vec::new(),
             cluster,
             probe: &probe,
             agents,
@@ -77,11 +80,11 @@ impl Failover {
             result = run.go_through_phases(&program, &backup) => result?,
             Err(error) = probe.run() => return Err(error.context("the API stopped answering")),
         }
-        let Run { cluster, phases, .. } = run;
+        let Run { cluster, phases, elections, .. } = run;
         let connections_lost = fleet.summary().connections_lost;
         drop(cluster);
         fleet.stop().await;
-        Ok(json!({
+        let results = json!({
             "agents": agents,
             "phases": phases,
             "slowest_ms": probe.slowest_ms.take(),
@@ -90,7 +93,9 @@ impl Failover {
                 .trim()
                 .parse::<u64>()?,
             "restore": self.restore(&program, &backup).await?,
-        }))
+        });
+        ensure!(elections.is_empty(), "{}; the results are {results}", elections.join("; "));
+        Ok(results)
     }
 
     /// Restores the backup, and starts a node from it that knows all agents.
@@ -177,10 +182,13 @@ impl Run<'_> {
         self.probe.add(FOURTH, node)
     }
 
-    /// Records and prints the cost of a phase for each node. Fails if there has been an election.
+    /// Records and prints the cost of a phase for each node. An election fails the run only at its end.
     async fn end_phase(&mut self, name: &str) -> anyhow::Result<()> {
-        let (expected, found) = (self.leadership, leadership(&self.cluster).await?);
-        ensure!(found == expected, "in the phase {name}, leader and term changed from {expected:?} to {found:?}");
+        let found = LONG_WAIT.until_async("a leader", async || leadership(&self.cluster).await).await?;
+        let expected = std::mem::replace(&mut self.leadership, found);
+        if found != expected {
+            self.elections.push(format!("in the phase {name}, leader and term changed from {expected:?} to {found:?}"));
+        }
         let mut nodes = Map::new();
         for (slot, node) in &self.cluster.nodes {
             let seconds = node.cpu_seconds()?;
@@ -194,7 +202,7 @@ impl Run<'_> {
             nodes.insert((slot + 1).to_string(), cost);
         }
         let began_us = std::mem::replace(&mut self.began_us, SystemClock.micros());
-        let phase = json!({"ms": SystemClock.elapsed(began_us).as_millis(), "nodes": nodes});
+        let phase = json!({"ms": SystemClock.elapsed(began_us).as_millis(), "term": found.1, "nodes": nodes});
         // A run is long, so its first phases should not be lost if a later one fails.
         writeln!(std::io::stderr(), "{name}: {phase}")?;
         self.phases.insert(name.to_owned(), phase);
