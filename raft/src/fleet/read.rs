@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ampora_time::DeadlineTime;
 
 use super::Fleet;
+use crate::fleet::keys_in;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
     AgentRecord, BodyMeta, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, RolloutRules, Session, Token,
@@ -127,14 +128,14 @@ impl Fleet {
     /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.
     pub fn queued_dispatches(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
         let range = (agent, DispatchId(0))..=(agent, DispatchId(u64::MAX));
-        self.derived.queued.range::<(InstanceUid, DispatchId), _>(range).map(|(_, id)| *id)
+        keys_in(&self.derived.queued, range).map(|(_, id)| *id)
     }
 
     /// Iterates over the agents with a held or queued delivery of this dispatch, sorted by uid.
     pub fn queued_agents(&self, id: DispatchId) -> impl Iterator<Item = InstanceUid> {
         let range = (id, MIN_UID)..=(id, MAX_UID);
         let queued = &self.derived.queued_by_dispatch;
-        queued.range::<(DispatchId, InstanceUid), _>(range).map(|(_, uid)| *uid)
+        keys_in(queued, range).map(|(_, uid)| *uid)
     }
 
     /// All sent deliveries, oldest dispatch first.
@@ -155,7 +156,7 @@ impl Fleet {
     /// Returns the API token whose secret has this SHA-256.
     pub fn token(&self, hash: &[u8; 32]) -> Option<&Arc<Token>> {
         let from = Included((*hash, Arc::<str>::from("")));
-        let mut found = self.derived.token_hashes.range::<([u8; 32], Arc<str>), _>((from, Unbounded));
+        let mut found = keys_in(&self.derived.token_hashes, (from, Unbounded));
         let (_, id) = found.next().filter(|(found, _)| found == hash)?;
         self.tokens.get(id)
     }

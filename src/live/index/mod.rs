@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use ampora_raft::fleet::{Fleet, changed_keys};
+use ampora_raft::fleet::{Fleet, changed_keys, pairs_in};
 use ampora_raft::ids::{InstanceUid, NodeId, ReleaseId};
 use ampora_raft::records::{AgentRecord, Group};
 use ampora_rest::agents::{Condition, ConfigCondition};
@@ -210,7 +210,7 @@ impl AgentIndex {
     /// Iterates over the agents after `after`, sorted by uid.
     pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        prefetched(self.shown.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent), |agent| agent.touch())
+        prefetched(pairs_in(&self.shown.agents, range).map(|(_, agent)| agent), |agent| agent.touch())
     }
 
     /// Returns the agents that were recomputed since `old`, sorted.

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use ampora_raft::fleet::{keys_in, pairs_in};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
 use ampora_rest::agents::{Condition, ConfigCondition};
@@ -116,9 +117,10 @@ impl Problems {
 
     pub(super) fn ranked(&self, index: &AgentIndex) -> impl Iterator<Item = SharedProblem> {
         (&self.ranking).into_iter().filter_map(move |(Reverse((_, agents)), cause)| {
-            let mut agents_by_age = self.agents_by_cause.range((cause.clone(), WallTime::ZERO, InstanceUid::nil())..);
+            let mut agents_by_age =
+                keys_in(&self.agents_by_cause, (cause.clone(), WallTime::ZERO, InstanceUid::nil())..);
             let (_, since, first) = agents_by_age.next()?;
-            let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
+            let groups = pairs_in(&self.groups, (cause.clone(), Arc::<str>::from(""))..);
             let groups =
                 groups.map_while(|((group_cause, group), _)| (group_cause == cause).then(|| Arc::clone(group)));
             let message = index.agent(*first)?.error();

@@ -3,9 +3,6 @@
 //! The fleet is cloned after every log entry, so the first change to a block copies it. New agents are spread over the
 //! whole index, and inserting each posting in its place would copy one block per posting. New postings are therefore
 //! collected in a small set, from which they move to the large set many at a time.
-//!
-//! A search must be able to jump quickly to any position. The immutable set type that the other indices use cannot do
-//! that, because its range queries visit all elements before the range.
 
 use std::sync::Arc;
 

@@ -18,6 +18,7 @@ use super::context::Context;
 use super::limits::VACANT_ENROLLMENTS_MAX;
 use super::{Derived, Fleet, Lookup};
 use crate::effect::Effect;
+use crate::fleet::keys_in;
 use crate::ids::InstanceUid;
 use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
 
@@ -135,7 +136,7 @@ impl Derived {
     pub(super) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
         let (account, _) = (&self.absent_count).into_iter().max_by_key(|(_, count)| **count)?;
         let from = (Arc::clone(account), 0, InstanceUid::nil());
-        self.absent_credentials.range::<(Arc<str>, u64, InstanceUid), _>(from..).next().map(|(_, _, agent)| *agent)
+        keys_in(&self.absent_credentials, from..).next().map(|(_, _, agent)| *agent)
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::audiences::{Audience, HasAudience};
 use super::{Row, RowKey};
-use crate::fleet::{Context, Lookup, changed_keys};
+use crate::fleet::{Context, Lookup, changed_keys, pairs_in};
 
 /// The record type of a table. The list of tables implements this trait.
 pub(in crate::fleet) trait Record: Clone + PartialEq + Send + Sync + 'static {
@@ -101,12 +101,8 @@ impl<R: Record + HasAudience> Table<R> {
     }
 
     /// Iterates over the records whose keys lie between two bounds.
-    pub(in crate::fleet) fn range(
-        &self,
-        from: Bound<R::Key>,
-        to: Bound<R::Key>,
-    ) -> impl DoubleEndedIterator<Item = &Arc<R>> {
-        self.0.range::<R::Key, _>((from, to)).map(|(_, record)| record).filter(|record| self.shows(record))
+    pub(in crate::fleet) fn range(&self, from: Bound<R::Key>, to: Bound<R::Key>) -> impl Iterator<Item = &Arc<R>> {
+        pairs_in(&self.0, (from, to)).map(|(_, record)| record).filter(|record| self.shows(record))
     }
 
     /// Iterates over the records whose keys are greater than `key`, or over all records.
@@ -114,9 +110,13 @@ impl<R: Record + HasAudience> Table<R> {
         self.range(key.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
     }
 
-    /// Iterates backwards over the records whose keys are less than `key`, or over all records.
+    /// Iterates backwards over the records whose keys are less than `key`, or over all records. It passes over the
+    /// greater keys, so it suits only small tables.
     pub(in crate::fleet) fn before(&self, key: Option<R::Key>) -> impl Iterator<Item = &Arc<R>> {
-        self.range(Bound::Unbounded, key.map_or(Bound::Unbounded, Bound::Excluded)).rev()
+        self.iter()
+            .rev()
+            .skip_while(move |(own, _)| key.as_ref().is_some_and(|key| *own >= key))
+            .map(|(_, record)| record)
     }
 
     /// Returns the sorted keys whose records were added, removed or replaced since `old`.

@@ -11,6 +11,7 @@ use ampora_time::{DeadlineTime, WallTime};
 use crate::effect::Effect;
 use crate::fleet::agents::node_batch::enroll::replace_token_labels;
 use crate::fleet::context::Context;
+use crate::fleet::keys_in;
 use crate::fleet::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
 use crate::fleet::retention::never_configured;
 use crate::fleet::{Fleet, first};
@@ -146,7 +147,7 @@ impl Fleet {
     /// Returns the enrollment token whose secret has this SHA-256.
     pub fn enrollment_token_by_hash(&self, hash: &[u8; 32]) -> Option<&Arc<EnrollmentToken>> {
         let from = Included((*hash, Arc::<str>::from("")));
-        let mut entries = self.derived.enrollment_hashes.range::<([u8; 32], Arc<str>), _>((from, Unbounded));
+        let mut entries = keys_in(&self.derived.enrollment_hashes, (from, Unbounded));
         let (_, id) = entries.next().filter(|(found, _)| found == hash)?;
         self.enrollment_tokens.get(id)
     }
@@ -279,7 +280,7 @@ impl Fleet {
     /// Iterates over the agents enrolled with a token, sorted by uid.
     pub fn enrolled_with(&self, token: &Arc<str>) -> impl Iterator<Item = InstanceUid> {
         let range = (Arc::clone(token), InstanceUid::nil())..=(Arc::clone(token), InstanceUid::max());
-        self.derived.enrolled.range::<(Arc<str>, InstanceUid), _>(range).map(|(_, agent)| *agent)
+        keys_in(&self.derived.enrolled, range).map(|(_, agent)| *agent)
     }
 
     pub(in crate::fleet) fn put_enrollment(&mut self, cx: &mut Context<'_>, enrollment: Enrollment) {
@@ -336,7 +337,7 @@ impl Fleet {
         let mut tokens = self.derived.vacant_count.into_iter();
         let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
-        let mut bindings = self.derived.vacant.range::<(Arc<str>, InstanceUid), _>((from, Unbounded));
+        let mut bindings = keys_in(&self.derived.vacant, (from, Unbounded));
         bindings.next().map(|(_, agent)| *agent)
     }
 
