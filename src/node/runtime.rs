@@ -3,9 +3,13 @@
 //! A runtime runs its ready tasks in order, so every wakeup of a task waits for all tasks that were ready before it.
 //! See `docs/adr/2026-12-26-runtimes.md`.
 
+use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::run::RunError;
+
+/// How far the nice value of the Raft thread is below that of the node. The thread then weighs as much as nine others.
+const RAFT_PRIORITY: i32 = 10;
 
 /// A runtime that an async task may drop. Dropping it cancels its tasks.
 #[derive(Debug)]
@@ -16,14 +20,20 @@ pub(super) struct DedicatedRuntime {
 }
 
 impl DedicatedRuntime {
-    /// Starts the runtime for Raft and peer connections, with one thread.
+    /// Starts the runtime for Raft and peer connections, with one thread. If the system permits, that thread takes
+    /// precedence over the others, because heartbeats that wait for a core cause elections.
     ///
     /// # Errors
     /// Fails if the runtime cannot be created.
     pub(super) fn for_raft() -> Result<Self, RunError> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(1).thread_name("raft");
-        Self::start(builder, "the threads of the replicated log")
+        let ordinary = getpriority_process(None).unwrap_or_default();
+        // The threads for blocking work would inherit the priority.
+        builder.on_thread_start(move || set_nice_value(ordinary));
+        let runtime = Self::start(builder, "the threads of the replicated log")?;
+        runtime.handle.spawn(async move { set_nice_value(ordinary - RAFT_PRIORITY) });
+        Ok(runtime)
     }
 
     /// Starts the runtime for the connections of agents, with one thread per core.
@@ -44,6 +54,13 @@ impl DedicatedRuntime {
 
     pub(super) fn handle(&self) -> &Handle {
         &self.handle
+    }
+}
+
+/// Sets the nice value of the calling thread. On Linux, each thread has its own; see setpriority(2).
+fn set_nice_value(value: i32) {
+    if let Err(error) = setpriority_process(None, value) {
+        tracing::debug!(%error, "cannot raise the priority of the Raft thread");
     }
 }
 

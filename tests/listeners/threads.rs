@@ -1,21 +1,36 @@
-//! The threads that serve agents. See `docs/adr/2026-12-26-runtimes.md`.
+//! The threads for agents and for Raft. See `docs/adr/2026-12-26-runtimes.md`.
 
 use std::fs;
 
 use ampora_test_kit::{Agent, eventually};
+use rustix::process::{getpriority_process, setpriority_process};
 
 use crate::AMPORA;
 
-/// Returns the processor time, in clock ticks, that the threads with this name have spent in user mode.
-fn user_ticks(pid: u32, thread_name: &str) -> u64 {
+/// The fields of `proc_pid_stat(5)` with the processor time in user mode, in clock ticks, and with the nice value.
+const USER_TICKS: usize = 14;
+const NICE: usize = 19;
+
+/// Returns a field of each thread with this name.
+fn fields(pid: u32, thread_name: &str, field: usize) -> Vec<i32> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
-    let ticks = threads.filter_map(|thread| {
+    let values = threads.filter_map(|thread| {
         let stat = fs::read_to_string(thread.ok()?.path().join("stat")).ok()?;
+        // The name is field 2.
         let (_, after_name) = stat.split_once(&format!("({thread_name}) "))?;
-        // `utime` is field 14 of proc_pid_stat(5), and the name is field 2.
-        after_name.split(' ').nth(11)?.parse::<u64>().ok()
+        after_name.split(' ').nth(field - 3)?.parse().ok()
     });
-    ticks.sum()
+    values.collect()
+}
+
+#[test]
+fn the_raft_thread_takes_precedence_if_the_system_permits() {
+    let ordinary = getpriority_process(None).unwrap();
+    let raise = move || setpriority_process(None, ordinary - 10).and_then(|()| getpriority_process(None));
+    let permitted = std::thread::spawn(raise).join().unwrap().unwrap_or(ordinary);
+    let node = AMPORA.start(&[]);
+    let lowest = |name| fields(node.process.pid(), name, NICE).into_iter().min();
+    eventually("the nice values", || ["raft", "opamp"].map(lowest) == [Some(permitted), Some(ordinary)]);
 }
 
 #[test]
@@ -27,6 +42,6 @@ fn agents_are_served_by_threads_of_their_own() {
         for _ in 0..100 {
             agent.send_heartbeat();
         }
-        user_ticks(node.process.pid(), "opamp") >= 5
+        fields(node.process.pid(), "opamp", USER_TICKS).iter().sum::<i32>() >= 5
     });
 }
