@@ -58,7 +58,7 @@ struct Values<'a> {
     requested: &'a Variables,
     /// The values that no viewer has chosen.
     stored: &'a Variables,
-    /// The release whose values of secrets take the place of the current ones, unless they are revoked.
+    /// The release whose values of secrets take the place of the current ones.
     secrets_of: Option<&'a ReleaseRef>,
 }
 
@@ -153,7 +153,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Completes the target of a revert. A version that the group ran before returns with the values and the parts that
-    /// it had then. Secrets keep their settled values, because a revert follows no plan and must not bring an untried one.
+    /// it had then. The group keeps its values of secrets, so that one which was rolled back does not reach all at once.
     async fn render_return(
         &mut self,
         name: &Arc<str>,
@@ -166,7 +166,7 @@ impl<'a> Renderer<'a> {
         let known = known.filter(|it| fleet.release(it.id).is_some());
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
-        let (team, secrets_of) = (group.team.as_ref(), group.settled.as_ref());
+        let (team, secrets_of) = (group.team.as_ref(), fleet.target_release(group));
         self.render(to, &parts, Values { group: name, team, requested: stored, stored, secrets_of }).await
     }
 

@@ -3,6 +3,8 @@
 //! A runtime runs its ready tasks in order, so every wakeup of a task waits for all tasks that were ready before it.
 //! See `docs/adr/2026-12-26-runtimes.md`.
 
+use std::cell::Cell;
+
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -31,9 +33,14 @@ impl DedicatedRuntime {
         let ordinary = getpriority_process(None).unwrap_or_default();
         // The threads for blocking work would inherit the priority.
         builder.on_thread_start(move || set_nice_value(ordinary));
-        let runtime = Self::start(builder, "the threads of the replicated log")?;
-        runtime.handle.spawn(async move { set_nice_value(ordinary - RAFT_PRIORITY) });
-        Ok(runtime)
+        // Only the worker parks. `block_in_place` makes another thread the worker.
+        builder.on_thread_park(move || {
+            thread_local!(static HAS_PARKED: Cell<bool> = const { Cell::new(false) });
+            if !HAS_PARKED.replace(true) {
+                set_nice_value(ordinary - RAFT_PRIORITY);
+            }
+        });
+        Self::start(builder, "the threads of the replicated log")
     }
 
     /// Starts the runtime for the connections of agents, with one thread per core.

@@ -8,6 +8,7 @@ use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
 use ampora_collector::template::{Place, Template, ValueKind};
 use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::ValueId;
 use ampora_raft::records::{Group, ReleaseRef, Secret, SecretValue, UsedSecrets};
 use ampora_raft::selector::Selector;
 use ampora_rest::problem::ProblemDetail;
@@ -20,7 +21,7 @@ use crate::{ChangeContext, ChangeError};
 /// The maximum number of warnings about one change.
 const WARNINGS_MAX: usize = 20;
 
-/// Returns the values of a team's secrets to which a version refers: those of `kept` if they may be offered, and else the
+/// Returns the values of a team's secrets to which a version refers: those of `kept` where possible, and else the
 /// current ones.
 ///
 /// # Errors
@@ -39,8 +40,9 @@ pub(crate) fn resolve(
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
             Some(_) | None => {
-                let kept = kept.and_then(|it| it.secret(name)).filter(|id| fleet.may_offer_value(*id));
-                used.insert(name.as_str().into(), kept.or(secret.map(|secret| secret.value)));
+                let kept = kept.filter(|it| it.uses_secret(name)).map(|it| it.secret(name));
+                let kept = kept.filter(|value| value.map_or(reference.has_default, |id| may_keep(fleet, id, secret)));
+                used.insert(name.as_str().into(), kept.unwrap_or(secret.map(|secret| secret.value)));
                 continue;
             }
         };
@@ -50,6 +52,12 @@ pub(crate) fn resolve(
         return Err(ChangeError::SecretMissing { errors: vec![at_line(line, &detail)], detail });
     }
     Ok(used)
+}
+
+/// Returns `true` if a value may be offered, and allows no host that the secret has lost since.
+fn may_keep(fleet: &Fleet, id: ValueId, secret: Option<&Arc<Secret>>) -> bool {
+    let values = fleet.secret_value(id).zip(secret.and_then(|secret| fleet.secret_value(secret.value)));
+    fleet.may_offer_value(id) && values.is_some_and(|(kept, current)| !current.is_narrower_than(&kept.hosts))
 }
 
 fn at_line(line: usize, detail: &str) -> ProblemDetail {

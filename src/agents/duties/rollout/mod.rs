@@ -32,7 +32,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 /// The maximum pause. The census of a large fleet takes seconds on a busy node, and a rollback must not wait for minutes.
 const ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The pause after a round, as a multiple of the time that its census took. Limits the duty to 5% of a core.
+/// The pause after a round, as a multiple of the time that its census took. It aims at 5% of a core.
 const PAUSE_FACTOR: u32 = 20;
 
 /// The minimum interval between entries that only record progress, and the delay before a step is proposed again.

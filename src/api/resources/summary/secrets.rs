@@ -70,7 +70,7 @@ fn of_outdated_values(fleet: &Fleet) -> Option<Concern> {
     let since = secrets.iter().map(|secret| secret.changed_at).min()?;
     let secrets: BTreeSet<_> = secrets.iter().map(|secret| secret.display_name()).collect();
     let text = format!("Agents have returned to an earlier value of {}", names(secrets.into_iter()));
-    let message = Some("Their next change brings the current value again. If that is wrong, store another.".into());
+    let message = Some("Their next version brings the current value again. If that is wrong, store another.".into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
     Some(Concern { message, groups, ..warning(ConcernCode::SecretsOutdated, text, since) })
 }

@@ -28,11 +28,13 @@ pub(super) async fn run(
     let mut verifier = ChainVerifier::default();
     let mut query = AuditQuery { since, until, limit: Some(PAGE_ITEMS.to_string()), ..AuditQuery::default() };
     loop {
-        let page = context.client.call(LIST_AUDIT.call().query(&query)).await?;
+        let mut page = context.client.call(LIST_AUDIT.call().query(&query)).await?;
         page.body.items.iter().for_each(|item| verifier.check(item));
         let mut lines = Vec::new();
         // The export keeps the fields that this version does not know.
-        for item in page.json["items"].as_array().into_iter().flatten() {
+        for item in page.json["items"].as_array_mut().into_iter().flatten() {
+            // The name can change, and two exports of a record must be equal.
+            item.as_object_mut().and_then(|fields| fields.remove("agent_name"));
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }
         print_bytes(&lines)?;

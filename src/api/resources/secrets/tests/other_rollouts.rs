@@ -135,3 +135,13 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_ba
     let mended = put(&app, "", json!({"value": "third value"})).await.ok(200);
     assert!(!mended["effect"]["notes"].to_string().contains("rolled back") && !is_concern().await);
 }
+
+#[tokio::test]
+async fn a_revert_sends_no_earlier_value_to_a_host_that_the_secret_has_lost() {
+    let (app, _) = app().await;
+    put(&app, "", json!({"value": "first value", "hosts": []})).await.ok(200);
+    put(&app, "?now=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
+    super::roll_back(&app).await;
+    app.upload_version("prod", &EXPORTER.replace("otlp.example.com", "other.example.net")).await;
+    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.problem(422, "secret_host");
+}
