@@ -29,7 +29,9 @@ impl DedicatedRuntime {
     /// Fails if the runtime cannot be created.
     pub(super) fn for_raft() -> Result<Self, RunError> {
         let mut builder = Builder::new_multi_thread();
-        builder.worker_threads(1).thread_name("raft");
+        // A task may apply or encode a large entry, so tokio's default of 61 tasks between two looks at timers and sockets
+        // would delay heartbeats.
+        builder.worker_threads(1).thread_name("raft").event_interval(7);
         let ordinary = getpriority_process(None).unwrap_or_default();
         // The threads for blocking work would inherit the priority.
         builder.on_thread_start(move || set_nice_value(ordinary));
