@@ -9,12 +9,14 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Changed, Rejection};
 use ampora_raft::proposal::{Change, Edit};
+use ampora_raft::records::Group;
 use ampora_rest::changes::{Effect, WouldChange};
 use ampora_rollouts::impact::{Arrivals, Impact};
 
 use crate::approval::{self, Draft};
 use crate::checks::{self, StageMatches};
 use crate::effect::Comparison;
+use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, secrets};
@@ -31,6 +33,9 @@ pub struct Planned {
     pub outcome: Changed,
     /// The affected agents.
     pub impact: Impact,
+    /// The counts of the group in `outcome`, if the change alters it. Once the change is made, its rollout keeps the node
+    /// busy, and another scan of a large group would delay the answer.
+    pub counts: Option<GroupCounts>,
     /// The effect, as the API reports it.
     pub effect: Effect,
     /// The request that the change needs; `None` if it needs no approval.
@@ -66,7 +71,9 @@ impl ChangeContext<'_> {
         secrets::check_invited(&comparison)?;
         quarantines::check(&comparison).await?;
         let (notes, foreseen) = combinations::check(&mut renderer, &request, &comparison).await?;
-        let (impact, matches) = measure(&comparison, &foreseen).await;
+        let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
+        let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
+        let (impact, matches, counts) = measure(&comparison, &foreseen, subject).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
@@ -97,7 +104,7 @@ impl ChangeContext<'_> {
             effect.notes.push(hidden::NOTE.to_owned());
         }
         let after = View { fleet: foreseen, ..after };
-        Ok(Planned { change, new_files: request.new_files, after, outcome, impact, effect, draft })
+        Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
     }
 
     /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
@@ -155,22 +162,31 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     }
 }
 
-/// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered.
-async fn measure<'a>(comparison: &Comparison<'a>, after: &Fleet) -> (Impact, StageMatches<'a>) {
+/// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered. Also counts
+/// the agents of `subject`, which must be one of the changed groups.
+async fn measure<'a>(
+    comparison: &Comparison<'a>,
+    after: &Fleet,
+    subject: Option<&Group>,
+) -> (Impact, StageMatches<'a>, Option<GroupCounts>) {
     let before = comparison.before;
     let (mut impact, mut matches) = (Impact::default(), StageMatches::new(comparison));
     if comparison.groups.is_empty() {
         for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {
             impact.add(before, after, agent);
         }
-        return (impact, matches);
+        return (impact, matches, None);
     }
+    let mut counts = GroupCounts::default();
     let mut scan = AgentScan::of_change(before, after, None);
     while let Some(agents) = scan.next().await {
         for agent in agents {
             impact.add(before, after, agent);
             matches.add(after, agent);
+            if let Some(group) = subject.filter(|group| group.selector.matches(agent)) {
+                counts.add(after, group, agent);
+            }
         }
     }
-    (impact, matches)
+    (impact, matches, subject.map(|_| counts))
 }

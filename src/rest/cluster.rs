@@ -69,7 +69,7 @@ pub struct AgentCounts {
     pub unknown: usize,
     pub stale: usize,
     pub disconnected: usize,
-    /// Agents whose latest configuration status is `failed`.
+    /// Agents that match the filter `config=failed`.
     pub config_failed: usize,
 }
 

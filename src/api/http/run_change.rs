@@ -1,5 +1,6 @@
 //! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
 
+use ampora_changes::members::GroupCounts;
 use ampora_changes::versions::{is_stored, staging_proposals};
 use ampora_changes::{ChangeContext, Planned, RequestedChange};
 use ampora_proto::config::Files;
@@ -69,6 +70,8 @@ pub(crate) enum Ran<R> {
 pub(crate) struct Made<R> {
     pub(crate) outcome: Changed,
     pub(crate) effect: Effect,
+    /// See [`Planned::counts`].
+    pub(crate) counts: Option<GroupCounts>,
     /// `None` if an earlier request with the same idempotency key made the change.
     pub(crate) report: Option<R>,
 }
@@ -137,7 +140,7 @@ pub(crate) async fn run_change<P: Plannable>(
         if let Some(earlier) = replay(api, write, &view)? {
             return Ok(earlier);
         }
-        let (planned, report) = match request.plan(&context(), &view).await {
+        let (mut planned, report) = match request.plan(&context(), &view).await {
             // This node may be behind, so its refusal counts only once it has caught up.
             Err(_) if !is_current => {
                 api.backend.read_barrier().await?;
@@ -146,9 +149,9 @@ pub(crate) async fn run_change<P: Plannable>(
             }
             result => result?,
         };
-        let effect = planned.effect.clone();
+        let (effect, counts) = (planned.effect.clone(), planned.counts.take());
         if planned.change.edits.is_empty() {
-            return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, report: Some(report) })));
+            return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, counts, report: Some(report) })));
         }
         let outcome = propose(api, write, &view, planned).await?;
         // A change without a basis may have been planned before a group demanded approval.
@@ -156,7 +159,7 @@ pub(crate) async fn run_change<P: Plannable>(
             outcome,
             Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_)))
         ) {
-            return answer(api, write, outcome, effect, Some(report));
+            return answer(api, write, outcome, effect, counts, Some(report));
         }
     }
     Err(Rejection::ChangeOutdated.into())
@@ -165,7 +168,7 @@ pub(crate) async fn run_change<P: Plannable>(
 /// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
 fn replay<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
     let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() };
-    write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None)).transpose()
+    write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None, None)).transpose()
 }
 
 fn answer<R>(
@@ -173,13 +176,14 @@ fn answer<R>(
     write: &WriteRequest,
     outcome: Outcome,
     effect: Effect,
+    counts: Option<GroupCounts>,
     report: Option<R>,
 ) -> Result<Ran<R>, NotMade> {
     if let Outcome::Requested(id) = outcome {
         let body = request_body(&*api.change_request(id)?, &write.caller, api.deadline_time())?;
         return Err(NotMade::Requested(Box::new(body)));
     }
-    Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, report })))
+    Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, counts, report })))
 }
 
 /// Stages the files and edits of a change, and then proposes the change or the request for its approval.

@@ -1,9 +1,10 @@
 //! Computes fleet gauges when metrics are scraped.
 //!
-//! Only one scrape computes them at a time. After each computation, the values are reused for nine times as long as it
-//! took, so that frequent scrapes keep a thread busy for at most 10% of the time.
+//! Counting the agents takes a scan. Only one runs at a time, and its values are reused for nine times as long as it took,
+//! up to a minute. If a scan takes long, the scrape has the previous counts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::telemetry::names;
@@ -22,20 +23,23 @@ use crate::Api;
 use crate::http::approval::state_name;
 use crate::http::backend::RaftStatus;
 use crate::http::backend::{SubsystemHealth, SubsystemState};
+use crate::http::blocking::blocking;
 use crate::resources::agents::response::AgentPresenter;
 use crate::resources::backup_age::BackupAge;
 use crate::resources::notifications;
 
-/// Number of records to scan before yielding. Each one is matched against the group selectors.
-const STRIDE: usize = 64;
+/// The time for which a scrape waits for the counts. Prometheus gives up after ten seconds by default.
+const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Computing the gauges may take at most `1 / TIME_DIVISOR` of the elapsed time.
+/// The maximum time for which the counts are reused.
+const REUSE_MS_MAX: u64 = 60_000;
+
+/// Counting the agents should take at most `1 / TIME_DIVISOR` of the elapsed time.
 const TIME_DIVISOR: u64 = 10;
 
-/// Limits how often the gauges are computed. Holds the earliest time of the next computation, in milliseconds since
-/// boot.
+/// Limits how often the agents are counted. Holds the earliest time of the next scan.
 #[derive(Debug, Default)]
-struct Sampler(tokio::sync::Mutex<BootTime>);
+struct Sampler(Arc<tokio::sync::Mutex<BootTime>>);
 
 /// The totals from one scan of the fleet.
 #[derive(Debug, Default)]
@@ -57,21 +61,32 @@ struct GaugeCounts {
     offline: u32,
 }
 
-/// Updates all sampled gauges, unless they were updated too recently.
+/// Updates all sampled gauges.
 pub(crate) async fn sample(api: &Api) {
-    let sampler = api.state::<Sampler>();
-    let mut next_at = sampler.0.lock().await;
+    if tokio::time::timeout(WAIT_MAX, sample_agents(api.clone())).await.is_err() {
+        tracing::debug!("a scrape has the previous counts of agents");
+    }
+    update_gauges(api);
+}
+
+/// Counts the agents, unless that was done too recently. A scan that has begun goes on if the future is dropped.
+async fn sample_agents(api: Api) {
+    let mut next_at = Arc::clone(&api.state::<Sampler>().0).lock_owned().await;
     let began_at = api.backend.now().boot_time;
     if began_at < *next_at {
         return;
     }
-    update_gauges(api).await;
-    let ended_at = api.backend.now().boot_time;
-    let took_ms = ended_at.ms_since(began_at);
-    *next_at = ended_at + took_ms * (TIME_DIVISOR - 1);
+    let scan = blocking(move || {
+        set_agent_gauges(&count_fleet(&api));
+        let ended_at = api.backend.now().boot_time;
+        *next_at = ended_at + (ended_at.ms_since(began_at) * (TIME_DIVISOR - 1)).min(REUSE_MS_MAX);
+    });
+    if let Err(problem) = scan.await {
+        tracing::error!(?problem, "cannot count the agents");
+    }
 }
 
-async fn update_gauges(api: &Api) {
+fn update_gauges(api: &Api) {
     let status = api.backend.status();
     let is_leader = status.leader == Some(status.node);
     metrics::gauge!(names::RAFT_TERM).set(to_gauge(status.term));
@@ -98,7 +113,6 @@ async fn update_gauges(api: &Api) {
     set_rollout_gauges(&api.backend.view().fleet);
     set_request_gauges(&api.backend.view().fleet, api.deadline_time());
     notifications::health::set_gauges(&api.backend.view().fleet, api.backend.now().fleet_time);
-    set_agent_gauges(&count_fleet(api).await);
 }
 
 fn set_rollout_gauges(fleet: &Fleet) {
@@ -130,7 +144,7 @@ fn set_replication_lag(status: &RaftStatus) {
     }
 }
 
-async fn count_fleet(api: &Api) -> GaugeCounts {
+fn count_fleet(api: &Api) -> GaugeCounts {
     let local_node = api.backend.status().node;
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
@@ -142,24 +156,14 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
         ..GaugeCounts::default()
     };
     let soon = api.backend.now().wall_time + api.settings.certificate_lifetime_ms / 4;
-    let mut after = None;
-    loop {
-        let stride = fleet.agent_records(after).take(STRIDE);
-        let previous = after;
-        for record in stride {
-            after = Some(record.uid);
-            count_agent(&mut counts, record, &presenter, (fleet, local_node));
-            let expires_at =
-                fleet.credential(record.uid).filter(|it| it.revoked_at.is_none()).and_then(|it| it.expires_at);
-            // A host that is switched off renews its certificate when it starts.
-            let is_expiring = expires_at.is_some_and(|at| at < soon) && fleet.valid_session(record).is_some();
-            counts.expiring_certificates += u32::from(is_expiring);
-        }
-        if after == previous {
-            return counts;
-        }
-        tokio::task::yield_now().await;
+    for record in fleet.agent_records(None) {
+        count_agent(&mut counts, record, &presenter, (fleet, local_node));
+        let expires_at = fleet.credential(record.uid).filter(|it| it.revoked_at.is_none()).and_then(|it| it.expires_at);
+        // A host that is switched off renews its certificate when it starts.
+        let is_expiring = expires_at.is_some_and(|at| at < soon) && fleet.valid_session(record).is_some();
+        counts.expiring_certificates += u32::from(is_expiring);
     }
+    counts
 }
 
 /// Adds one agent to `counts`. Its session counts only if `local_node` holds it.
@@ -249,22 +253,14 @@ fn to_gauge(number: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::STRIDE;
+    use super::*;
     use crate::testing::TestApp;
 
     #[tokio::test]
-    async fn a_scrape_yields_after_each_stride() {
+    async fn a_scrape_does_not_wait_for_a_long_scan() {
         let app = TestApp::new();
-        for number in 1..=4 * STRIDE as u128 {
-            app.add_agent(number, &[]);
-        }
-        let mut scrape = Box::pin(app.request(http::Method::GET, "/metrics").send());
-        let mut polls = 0;
-        let response = std::future::poll_fn(|context| {
-            polls += 1;
-            scrape.as_mut().poll(context)
-        });
-        assert_eq!(response.await.status, 200);
-        assert!(polls > 4, "{polls}");
+        let _long_scan = Arc::clone(&app.api.state::<Sampler>().0).lock_owned().await;
+        let scrape = app.request(http::Method::GET, "/metrics").send();
+        assert_eq!(tokio::time::timeout(10 * WAIT_MAX, scrape).await.unwrap().status, 200);
     }
 }

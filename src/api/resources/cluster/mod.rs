@@ -14,13 +14,13 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_changes::scan::STRIDE;
+use ampora_live::index::AgentIndex;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{self, AgentRecord, ConfigStatus};
-use ampora_rest::agents::AgentState;
+use ampora_raft::records;
+use ampora_rest::agents::{Condition, ConfigCondition};
 use ampora_rest::cluster::{AgentCounts, Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 pub(crate) use ampora_rest::paging::NoQuery;
 use axum::Json;
@@ -32,7 +32,6 @@ use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::AgentPresenter;
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
@@ -65,24 +64,21 @@ fn routes() -> Vec<Route> {
 }
 
 async fn show(State(api): State<Api>, QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Result<Json<Cluster>, Problem> {
-    let view = api.backend.view();
-    let status = api.backend.status();
-    let presenter = AgentPresenter::new(&api, &view);
-    let (counts, progress) = tokio::join!(count_agents(&view, &presenter), api.backend.progress());
-    let (sessions_by_node, agents_by_state) = counts;
+    let index = api.index().await?;
+    let (view, status) = (api.backend.view(), api.backend.status());
+    let progress = api.backend.progress().await;
     let unreachable = api.backend.unreachable();
     let progress = progress.unwrap_or_default();
     let ids = member_ids(&view, &status);
     let nodes = ids.into_iter().map(|id| {
-        let sessions = sessions_by_node.get(&id).copied().unwrap_or(0);
-        let mut node = describe_node(&view, &status, &progress, id, sessions);
+        let mut node = describe_node(&view, &status, &progress, id, count_sessions(&index, id));
         // Without a quorum, node failures cannot be recorded in the fleet, so use this node's own observations.
         node.live &= status.quorum || !unreachable.contains(&id);
         node
     });
     Ok(Json(Cluster {
-        agents: view.fleet.agents_len(),
-        agents_by_state,
+        agents: index.total(),
+        agents_by_state: count_agents(&index),
         applied_index: view.applied_index,
         cluster_id: format!("{:032x}", view.fleet.meta().lineage),
         feature_level: view.fleet.meta().feature_level,
@@ -148,46 +144,19 @@ fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Opt
     Some(committed.saturating_sub(node_index))
 }
 
-/// Counts valid sessions by node and agents by state, yielding periodically.
-async fn count_agents(view: &View, presenter: &AgentPresenter<'_>) -> (BTreeMap<NodeId, usize>, AgentCounts) {
-    let (mut sessions_by_node, mut agents_by_state) = (BTreeMap::new(), AgentCounts::default());
-    let mut after = None;
-    loop {
-        let mut visited = 0;
-        for record in view.fleet.agent_records(after).take(STRIDE) {
-            visited += 1;
-            after = Some(record.uid);
-            count_agent(&mut agents_by_state, view, record, presenter.state(record));
-            if let Some(session) = record.session
-                && view.fleet.session_valid(record)
-            {
-                *sessions_by_node.entry(session.node).or_default() += 1;
-            }
-        }
-        if visited < STRIDE {
-            return (sessions_by_node, agents_by_state);
-        }
-        tokio::task::yield_now().await;
-    }
+/// Counts the sessions of a node, with those of agents that have no description yet.
+fn count_sessions(index: &AgentIndex, node: NodeId) -> usize {
+    let undescribed = index.fleet.undescribed_agents().filter_map(|record| index.fleet.valid_session(record));
+    index.count_owned(node) + undescribed.filter(|session| session.node == node).count()
 }
 
-/// Adds an agent to the counts.
-fn count_agent(counts: &mut AgentCounts, view: &View, record: &AgentRecord, state: AgentState) {
-    if !record.is_described() {
-        return;
+fn count_agents(index: &AgentIndex) -> AgentCounts {
+    AgentCounts {
+        healthy: index.count(Condition::Healthy),
+        unhealthy: index.count(Condition::Unhealthy),
+        unknown: index.count(Condition::Unknown),
+        stale: index.count(Condition::Stale),
+        disconnected: index.count(Condition::Disconnected),
+        config_failed: index.count_config(ConfigCondition::Failed),
     }
-    let is_healthy = record.health.as_ref().map(|health| health.healthy);
-    let count = match (state, is_healthy) {
-        (AgentState::Connected, Some(true)) => &mut counts.healthy,
-        (AgentState::Connected, Some(false)) => &mut counts.unhealthy,
-        (AgentState::Connected, None) => &mut counts.unknown,
-        (AgentState::Stale, _) => &mut counts.stale,
-        (AgentState::Disconnected, _) => &mut counts.disconnected,
-    };
-    *count += 1;
-    // The latest status is not enough: a supervisor also reports APPLIED after it has rolled back, and while its
-    // collector crashes. So also check whether the desired version failed earlier.
-    let is_desired = |hash| view.fleet.desired(record).version.is_some_and(|release| record.hash_of(&release) == hash);
-    let has_failed = record.config.status == ConfigStatus::Failed || record.config.failed_hash.is_some_and(is_desired);
-    counts.config_failed += usize::from(has_failed);
 }

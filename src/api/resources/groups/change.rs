@@ -115,9 +115,9 @@ fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Opti
 async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()>) -> Result<Response, Problem> {
     let (role, unknown) = (write.caller.role, || Rejection::UnknownGroup(name.into()));
     match ran {
-        Ran::Tried(planned, ()) => {
+        Ran::Tried(mut planned, ()) => {
             let group = planned.after.fleet.group(name).ok_or_else(unknown)?;
-            let body = detailed_body(api, &planned.after, group, role).await;
+            let body = detailed_body(api, &planned.after, group, planned.counts.take(), role).await;
             let (would_change, effect) = (Some(planned.would_change()), Some(planned.effect));
             let body = rest::Group { applied_index: None, dry_run: Some(true), would_change, effect, ..body };
             Ok(Json(body).into_response())
@@ -128,7 +128,7 @@ async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()
             let variables = view.fleet.variables(name).clone();
             let temporary = view.fleet.group(name).map(|group| group.temporary.clone()).unwrap_or_default();
             let group = Group { variables, temporary, ..Arc::unwrap_or_clone(made.outcome.group.ok_or_else(unknown)?) };
-            let body = detailed_body(api, &view, &group, role).await;
+            let body = detailed_body(api, &view, &group, made.counts, role).await;
             let status = if made.outcome.created { StatusCode::CREATED } else { StatusCode::OK };
             Ok(with_etag(status, rest::Group { effect: Some(made.effect), ..body }))
         }

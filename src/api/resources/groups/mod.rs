@@ -69,7 +69,7 @@ async fn show(
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
     let group = find_group(&view, &name)?;
-    Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, group, reader.caller.role).await))
+    Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, group, None, reader.caller.role).await))
 }
 
 /// `GET /groups/{name}/combinations`.
@@ -92,8 +92,11 @@ fn find_group<'a>(view: &'a View, name: &str) -> Result<&'a Group, Problem> {
 }
 
 /// Builds the representation of one group with its counts and warnings, redacted for `role`.
-async fn detailed_body(api: &Api, view: &View, group: &Group, role: Role) -> rest::Group {
-    let GroupCounts { members, taken_by, unable } = members::of_group(&view.fleet, group).await;
+async fn detailed_body(api: &Api, view: &View, group: &Group, known: Option<GroupCounts>, role: Role) -> rest::Group {
+    let GroupCounts { members, taken_by, unable } = match known {
+        Some(counts) => counts,
+        None => members::of_group(&view.fleet, group).await,
+    };
     let mut body = group_body(&view.fleet, group, &members, role);
     body.taken_by = Some(taken_by.largest());
     body.warnings = Some(warnings::of(api, &view.fleet, group, unable, role).await);
