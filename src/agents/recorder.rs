@@ -101,6 +101,8 @@ impl LastReported {
             return true;
         };
         match baseline.replace(hashes.full) {
+            // The first report of a new agent is no change if it lists no packages.
+            Some(NonZeroU64::MIN) if hashes.kind == EventKind::Packages => hashes.summary != 0,
             Some(previous) => previous != hashes.full,
             None => !hashes.is_in(record),
         }

@@ -143,5 +143,9 @@ async fn a_revert_sends_no_earlier_value_to_a_host_that_the_secret_has_lost() {
     put(&app, "?now=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
     super::roll_back(&app).await;
     app.upload_version("prod", &EXPORTER.replace("otlp.example.com", "other.example.net")).await;
-    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.problem(422, "secret_host");
+    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.ok(200);
+    // A revert is not refused for its files. The owner of an agent checks them against the hosts of their value.
+    let fleet = app.memory.view().fleet;
+    let value = fleet.open_rollout("prod").unwrap().to.secret("key").unwrap();
+    assert_eq!(fleet.secret_value(value).unwrap().hosts, ["otlp.example.com".into()]);
 }
