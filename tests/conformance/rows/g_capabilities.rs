@@ -127,7 +127,7 @@ fn c_079_nothing_unsupported() {
         agent.send_part(|message| {
             message.agent_description = Some(messages::description(&[("conf", &capable_agent.label)]));
             message.available_components =
-                Some(ampora_proto::wire::AvailableComponents { hash: vec![1; 32].into(), ..Default::default() });
+                Some(ampora_proto::wire::AvailableComponents { hash: vec![99; 32].into(), ..Default::default() });
         });
         agent.wait_for_session();
         let hash = server.assign_yaml(&capable_agent.label, "a: 1\n");

@@ -1,4 +1,6 @@
 //! T. Available components: a hash identifies an agent's list, and the server requests the list if the hash is unknown.
+//!
+//! A server remembers the lists of other agents, so each row starts one of its own.
 
 use ampora_proto::wire::{AgentToServer, AvailableComponents, ComponentDetails, ServerToAgent};
 use prost::Message;
@@ -46,7 +48,7 @@ fn send_components(agent: &mut Agent<'_>, components: AvailableComponents) -> Se
 }
 
 fn c_255_unknown_hash_is_asked_for() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
         let reply = send_components(&mut agent, component_list(&[1; 32], &[]));
@@ -62,7 +64,7 @@ fn c_255_unknown_hash_is_asked_for() {
 }
 
 fn c_256_request_requires_the_capability() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         let reply = send_components(&mut agent, component_list(&[2; 32], &[]));
@@ -72,7 +74,7 @@ fn c_256_request_requires_the_capability() {
 }
 
 fn c_257_known_hash() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
         send_components(&mut agent, component_list(&[3; 32], &["receivers"]));
@@ -93,7 +95,7 @@ fn c_257_known_hash() {
 }
 
 fn c_258_opaque_hash() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     for via in BOTH {
         for hash in [&b"0123456789abcdef"[..], &[0xFF], &[7; 64]] {
             let mut agent = reporting_agent(&server, via);
@@ -107,7 +109,7 @@ fn c_258_opaque_hash() {
 }
 
 fn c_259_hash_without_list() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
         send_components(&mut agent, component_list(&[5; 32], &["receivers"]));
@@ -123,7 +125,7 @@ fn c_259_hash_without_list() {
 }
 
 fn c_261_nested_components() {
-    let server = server::shared();
+    let server = server::Server::start(&[]);
     let nested = |levels: usize| {
         let mut details = ComponentDetails::default();
         for _ in 1..levels {
