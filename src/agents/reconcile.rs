@@ -22,8 +22,12 @@ const UNPACED_OFFERS: usize = 16_384;
 /// The pause for each further offer, which gives the sockets time to send it.
 const OFFER_PAUSE: Duration = Duration::from_micros(30);
 
-/// The pause while the log is behind. It is bounded, so that a flood of reports cannot hold up a rollback.
-const OFFER_PAUSE_WHEN_BEHIND: Duration = Duration::from_micros(400);
+/// While the log is behind, the number of this node's operations that it must take for each further offer. A fixed rate
+/// would overload a slow machine, and waiting for the log to catch up would let a flood of reports hold up a rollback.
+const OPS_PER_OFFER: u64 = 2;
+
+/// The longest pause for each offer, in case the log takes nothing.
+const OFFER_PAUSE_MAX: Duration = Duration::from_millis(10);
 
 /// The wait of the oldest report from which the log is behind.
 const LAG_MAX_MS: u64 = 500;
@@ -63,15 +67,42 @@ async fn reconcile_all(server: &Arc<AgentServer>) -> bool {
         let started = chunk.iter().filter(|uid| reconcile(server, **uid)).count();
         offers += started;
         if started > 0 && offers > UNPACED_OFFERS {
-            let is_behind = server.batches.lag_ms(server.clock.boot_time()) > LAG_MAX_MS;
-            let pause = if is_behind { OFFER_PAUSE_WHEN_BEHIND } else { OFFER_PAUSE };
-            tokio::time::sleep(pause * u32::try_from(started).unwrap_or(u32::MAX)).await;
+            let mut pause = Pause::new(started, server.batches.taken_ops());
+            let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
+            while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
+                tokio::time::sleep(step).await;
+                is_pass_due |= apply(server, server.changes.take_desired()).await;
+            }
         } else {
             tokio::task::yield_now().await;
+            is_pass_due |= apply(server, server.changes.take_desired()).await;
         }
-        is_pass_due |= apply(server, server.changes.take_desired()).await;
     }
     is_pass_due
+}
+
+/// The pause after some offers of a paced pass.
+struct Pause {
+    offers: u32,
+    /// The count of taken operations at which the offers are paid for.
+    until_ops: u64,
+    waited: Duration,
+}
+
+impl Pause {
+    fn new(offers: usize, taken_ops: u64) -> Self {
+        let offers = u32::try_from(offers).unwrap_or(u32::MAX);
+        Self { offers, until_ops: taken_ops + u64::from(offers) * OPS_PER_OFFER, waited: Duration::ZERO }
+    }
+
+    /// Returns how long to sleep before the next call, or `None` if the pause is over.
+    fn next_step(&mut self, lag_ms: u64, taken_ops: u64) -> Option<Duration> {
+        let is_behind = lag_ms > LAG_MAX_MS && taken_ops < self.until_ops;
+        let length = if is_behind { OFFER_PAUSE_MAX } else { OFFER_PAUSE } * self.offers;
+        let step = length.saturating_sub(self.waited).min(OFFER_PAUSE_MAX);
+        self.waited += step;
+        (!step.is_zero()).then_some(step)
+    }
 }
 
 /// Updates the session of one agent. Returns `true` if it has got another configuration to offer.
@@ -99,4 +130,25 @@ fn reconcile(server: &Arc<AgentServer>, uid: InstanceUid) -> bool {
     server.schedule(uid, deadline);
     agent.wake();
     is_new
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the milliseconds of the pause after 200 offers, if the log takes `ops_per_second`.
+    fn pause_ms(lag_ms: u64, ops_per_second: u64) -> u64 {
+        let (mut pause, mut ms) = (Pause::new(200, 7_000), 0);
+        while let Some(step) = pause.next_step(lag_ms, 7_000 + ops_per_second * ms / 1_000) {
+            ms += u64::try_from(step.as_millis()).unwrap();
+        }
+        ms
+    }
+
+    #[test]
+    fn offers_follow_the_speed_of_a_log_that_is_behind() {
+        assert_eq!(pause_ms(0, 0), 6, "the log is idle");
+        assert_eq!([20_000, 2_000, 500].map(|speed| pause_ms(60_000, speed)), [20, 200, 800]);
+        assert_eq!(pause_ms(60_000, 0), 2_000, "the log stands still");
+    }
 }

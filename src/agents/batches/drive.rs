@@ -34,6 +34,11 @@ impl Batcher {
         let due_at = self.queue.lock().reports.next_due();
         due_at.map_or(0, |due_at| now.ms_since(due_at))
     }
+
+    /// Returns how many operations have been proposed so far. All but the last batch of them have an outcome.
+    pub(crate) fn taken_ops(&self) -> u64 {
+        self.queue.lock().taken_ops
+    }
 }
 
 /// Proposes batches until `stop` is cancelled, then flushes the queue.
@@ -113,7 +118,7 @@ async fn commit(
     stop: &CancellationToken,
 ) -> BatchResult {
     let (consensus, proposer) = (&server.consensus, server.proposer);
-    let mut retry_delay = RETRY_FIRST;
+    let (mut retry_delay, mut has_warned) = (RETRY_FIRST, false);
     loop {
         let proposal = NodeBatch {
             node: proposer.node,
@@ -125,7 +130,7 @@ async fn commit(
         let attempt = consensus.propose(origin::of_node(proposer.node), proposal);
         match attempt.await {
             Ok(verdict) => {
-                if retry_delay != RETRY_FIRST {
+                if has_warned {
                     tracing::info!(batch = number, "session batches are being committed again");
                 }
                 let outcomes = match verdict {
@@ -150,7 +155,9 @@ async fn commit(
             }
             Err(ProposeError::Stopped) => return BatchResult::Stopped,
             Err(error) => {
-                if retry_delay == RETRY_FIRST {
+                // Short refusals are how a busy leader slows this node down.
+                let is_routine = matches!(error, ProposeError::Overloaded) && retry_delay < RETRY_MAX;
+                if !is_routine && !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");
                 }
                 if stop.is_cancelled() {

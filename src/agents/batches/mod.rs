@@ -82,6 +82,8 @@ struct OpQueue {
     limiter: ReportLimiter,
     /// Alternates with each place in a batch.
     is_turn_of_reports: bool,
+    /// The number of operations in all batches so far.
+    taken_ops: u64,
 }
 
 /// A batch of operations and its epoch.
@@ -325,6 +327,7 @@ impl Batcher {
             bytes += encoded_bytes(&queued.op);
             batch.push(queued);
         }
+        queue.taken_ops += batch.len() as u64;
         OpBatch { epoch: queue.epoch, ops: batch }
     }
 
