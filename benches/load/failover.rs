@@ -11,6 +11,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::telemetry::names;
 use ampora_rest::cluster::SHOW_CLUSTER;
 use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::postgres::{self, Listen, Version};
 use ampora_test_kit::{Output, Program};
 use anyhow::{Context, ensure};
@@ -43,8 +44,9 @@ struct Run<'a> {
     agents: usize,
     /// The leader and its term.
     leadership: (u64, u64),
-    /// The changes of leader or term that the kill did not cause.
-    elections: Vec<String>,
+    fleet: &'a SimulatedFleet,
+    /// The elections, lost connections and dropped events that the kill does not explain.
+    faults: Vec<String>,
     /// The processor time of each slot at the start of the current phase, in seconds.
     seconds_before: BTreeMap<u8, f64>,
     began_us: u64,
@@ -63,24 +65,26 @@ impl Failover {
         ]);
         let (cluster, probe) = (Cluster::create(&program, 3, settings).await?, Probe::default());
         cluster.nodes.iter().try_for_each(|(slot, node)| probe.add(*slot, node))?;
+        let (leadership, began_us) = (leadership(&cluster).await?, SystemClock.micros());
+        let fleet = start_agents(agents, self.fleet.per_socket(), 0..3).await?;
         let mut run = Run {
-            leadership: leadership(&cluster).await?,
-            elections: Vec::new(),
+            leadership,
+            fleet: &fleet,
+            faults: Vec::new(),
             cluster,
             probe: &probe,
             agents,
             seconds_before: BTreeMap::new(),
-            began_us: SystemClock.micros(),
+            began_us,
             phases: Map::new(),
         };
-        let fleet = start_agents(agents, self.fleet.per_socket(), 0..3).await?;
         let folder = tempfile::tempdir()?;
         let backup = folder.path().join("fleet.backup");
         tokio::select! {
             result = run.go_through_phases(&program, &backup) => result?,
             Err(error) = probe.run() => return Err(error.context("the API stopped answering")),
         }
-        let Run { cluster, phases, elections, .. } = run;
+        let Run { cluster, phases, faults, .. } = run;
         let connections_lost = fleet.summary().connections_lost;
         drop(cluster);
         fleet.stop().await;
@@ -94,7 +98,7 @@ impl Failover {
                 .parse::<u64>()?,
             "restore": self.restore(&program, &backup).await?,
         });
-        ensure!(elections.is_empty(), "{}; the results are {results}", elections.join("; "));
+        ensure!(faults.is_empty(), "{}; the results are {results}", faults.join("; "));
         Ok(results)
     }
 
@@ -124,6 +128,8 @@ impl Run<'_> {
         assign_to_all(self.cluster.first()?).await?;
         wait_for_count(self.cluster.first()?, "/config/current", self.agents / 2).await?;
         self.end_phase("rollout_until_kill").await?;
+        let lost = self.fleet.summary().connections_lost;
+        self.faults.extend((lost > 0).then(|| format!("{lost} connections were lost before the kill")));
 
         self.kill_leader().await?;
         for pointer in ["/config/current", "/agents/healthy"] {
@@ -182,22 +188,25 @@ impl Run<'_> {
         self.probe.add(FOURTH, node)
     }
 
-    /// Records and prints the cost of a phase for each node. An election fails the run only at its end.
+    /// Records and prints the cost of a phase for each node. A fault fails the run only at its end.
     async fn end_phase(&mut self, name: &str) -> anyhow::Result<()> {
         let found = LONG_WAIT.until_async("a leader", async || leadership(&self.cluster).await).await?;
         let expected = std::mem::replace(&mut self.leadership, found);
         if found != expected {
-            self.elections.push(format!("in the phase {name}, leader and term changed from {expected:?} to {found:?}"));
+            self.faults.push(format!("in the phase {name}, leader and term changed from {expected:?} to {found:?}"));
         }
         let mut nodes = Map::new();
         for (slot, node) in &self.cluster.nodes {
-            let seconds = node.cpu_seconds()?;
+            let (seconds, dropped) = (node.cpu_seconds()?, node.dropped_events().await?);
+            if !dropped.is_empty() {
+                self.faults.push(format!("by the end of {name}, node {} had dropped events: {dropped:?}", slot + 1));
+            }
             let cost = json!({
                 "is_leader": u64::from(slot + 1) == found.0,
                 "processor_seconds": seconds - self.seconds_before.insert(*slot, seconds).unwrap_or_default(),
                 "memory_bytes": node.memory(),
                 "peak_memory_bytes": node.peak_memory(),
-                "history_events_dropped": node.dropped_events().await?,
+                "history_events_dropped": dropped,
             });
             nodes.insert((slot + 1).to_string(), cost);
         }
