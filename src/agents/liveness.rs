@@ -5,11 +5,15 @@
 //! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and instructions before
 //! the cluster considers the lease expired. A node that was declared dead registers a new epoch and reclaims its
 //! connected agents.
+//!
+//! That costs a claim for each agent, so a node must not lose its lease merely because it is busy. The renewals therefore
+//! run beside Raft, and leave all work that grows with the number of agents to the node's *main* runtime.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_base::tasks::Tasks;
 use ampora_cluster::origin;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftStatus};
 use ampora_raft::fleet::Fleet;
@@ -19,8 +23,11 @@ use ampora_raft::time::{LeaseClock, RenewalStart};
 use ampora_time::BootTime;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::claims;
 use super::server::AgentServer;
@@ -36,6 +43,9 @@ const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The delay after a failed renewal or registration.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// How long renewals go on while the main runtime runs no task. Other nodes must then take over this node's duties.
+const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Renews this node's lease through the leader.
 pub trait LeaseRenewer: Send + Sync + 'static {
@@ -153,10 +163,46 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet.node(node).is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
 }
 
-/// Renews the lease until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+/// Runs `work` on the main runtime, as if the caller did: it ends with the caller, and its panic is the caller's.
+async fn run_on(main: &Handle, work: impl Future<Output = ()> + Send + 'static) {
+    let result = AbortOnDropHandle::new(Tasks::new().spawn_on(main, work)).await;
+    if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// An empty task on the main runtime, which tells a busy node from one that hangs.
+struct Watchdog {
+    task: JoinHandle<()>,
+    spawned_at: BootTime,
+}
+
+impl Watchdog {
+    fn new(main: &Handle, now: BootTime) -> Self {
+        Self { task: Tasks::new().spawn_on(main, async {}), spawned_at: now }
+    }
+
+    /// Waits for the main runtime if it has stalled for [`STALL_MAX`].
+    async fn check(&mut self, main: &Handle, now: BootTime) {
+        if !self.task.is_finished() {
+            if now.ms_since(self.spawned_at) < to_millis(STALL_MAX) {
+                return;
+            }
+            tracing::warn!("the tasks of this node hang, so it stops renewing its liveness lease");
+            drop((&mut self.task).await);
+        }
+        *self = Self::new(main, now);
+    }
+}
+
+/// Renews the lease until `stop` is cancelled. `main` is the runtime of the node's duties.
+pub async fn drive(server: Arc<AgentServer>, main: Handle, stop: CancellationToken) {
     let mut could_act = false;
+    let mut watchdog = Watchdog::new(&main, server.clock.boot_time());
     loop {
+        if stop.run_until_cancelled(watchdog.check(&main, server.clock.boot_time())).await.is_none() {
+            return;
+        }
         let previous_expiry = server.liveness.valid_until();
         let lease_check = tokio::select! {
             lease_check = check_lease(&server) => lease_check,
@@ -174,7 +220,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
                 tokio::select! {
-                    () = start_new_epoch(&server) => {}
+                    () = start_new_epoch(&server, &main) => {}
                     () = stop.cancelled() => return,
                 }
                 // The loss of the lease has already been logged.
@@ -263,11 +309,12 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
 }
 
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
-async fn start_new_epoch(server: &Arc<AgentServer>) {
+async fn start_new_epoch(server: &Arc<AgentServer>, main: &Handle) {
     let ended_epoch = server.liveness.epoch();
     tracing::warn!(epoch = ended_epoch.0, "this node was declared dead; registering a new epoch");
     server.liveness.invalidate();
-    server.batches.suspend();
+    let suspended = server.clone();
+    run_on(main, async move { suspended.batches.suspend() }).await;
     // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
     let origin = origin::of_node_idempotent(server.proposer.node, server.entropy.bytes());
     let epoch = loop {
@@ -276,12 +323,31 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };
+    let mut entering = Box::pin(run_on(main, enter_epoch(server.clone(), epoch)));
+    tokio::select! {
+        biased;
+        () = &mut entering => {}
+        _ = tokio::time::timeout(STALL_MAX, keep_alive(server, epoch)) => entering.await,
+    }
+}
+
+/// Keeps the cluster from ending an epoch in which this node may not act yet. Never returns.
+async fn keep_alive(server: &AgentServer, epoch: Epoch) {
+    let pause = server.liveness.ttl / RENEWALS_PER_TTL;
+    loop {
+        tokio::time::sleep(pause).await;
+        drop(tokio::time::timeout(pause.max(RENEWAL_TIMEOUT_MIN), server.renewals.renew(epoch)).await);
+    }
+}
+
+/// Moves all agents to a newly registered epoch, which can take longer than its first lease lasts.
+async fn enter_epoch(server: Arc<AgentServer>, epoch: Epoch) {
     // Set the epoch first, so that claims granted in the old epoch are rejected from now on. Then end the sessions that
     // were already granted.
     server.liveness.set_epoch(epoch);
-    claims::clear_fences(server).await;
+    claims::clear_fences(&server).await;
     let agents_with_lost_reports = server.batches.resume(epoch);
-    claims::request_full_states(server, agents_with_lost_reports);
+    claims::request_full_states(&server, agents_with_lost_reports);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
     server.tasks.spawn(claims::reclaim_all(server.clone()));
 }
@@ -317,6 +383,7 @@ async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Optio
 mod tests {
     use ampora_raft::proposal::Proposal;
     use futures_util::FutureExt as _;
+    use tokio::runtime::{Builder, Runtime};
 
     use super::*;
     use crate::changes::AgentSet;
@@ -326,6 +393,52 @@ mod tests {
     fn take_full_check(server: &AgentServer) -> bool {
         let changes = server.changes.next_desired().now_or_never();
         changes.is_some_and(|(agents, _)| agents == AgentSet::All)
+    }
+
+    /// Returns a runtime that runs its tasks only during [`take_turn`].
+    fn stalled_runtime() -> Runtime {
+        Builder::new_current_thread().enable_all().build().unwrap()
+    }
+
+    fn take_turn(runtime: &Runtime) {
+        std::thread::scope(|scope| drop(scope.spawn(|| runtime.block_on(tokio::task::yield_now()))));
+    }
+
+    #[test]
+    fn renewals_outlast_a_busy_main_runtime_but_not_one_that_hangs() {
+        let main = stalled_runtime();
+        let mut watchdog = Watchdog::new(main.handle(), BootTime::ZERO);
+        let mut may_renew = |ms| watchdog.check(main.handle(), BootTime::from_ms(ms)).now_or_never().is_some();
+        assert!(may_renew(30_000) && may_renew(59_999) && !may_renew(60_000));
+        take_turn(&main);
+        assert!(may_renew(70_000) && may_renew(129_999) && !may_renew(130_000));
+    }
+
+    #[test]
+    fn a_new_epoch_is_kept_alive_but_not_used_until_the_agents_have_entered_it() {
+        let main = stalled_runtime();
+        run(async {
+            let nodes = TestNodes::start(2).await;
+            let server = nodes.node(2);
+            nodes.expire_lease(2).await;
+            let ended = server.liveness.epoch();
+            let mut starting = Box::pin(start_new_epoch(server, main.handle()));
+            assert!((&mut starting).now_or_never().is_none());
+            take_turn(&main);
+            let renewed = async {
+                until(|| nodes.consensus.view().fleet.node(NodeId(2)).unwrap().epoch > ended).await;
+                let lease = || format!("{:?}", nodes.consensus.view().fleet.liveness(NodeId(2)));
+                let first = lease();
+                until(|| lease() != first).await;
+            };
+            tokio::select! {
+                () = &mut starting => panic!("the main runtime has not had its turn"),
+                () = renewed => assert!(!server.may_act()),
+            }
+            take_turn(&main);
+            starting.await;
+            assert!(server.liveness.epoch() > ended);
+        });
     }
 
     #[test]

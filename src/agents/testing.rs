@@ -108,7 +108,7 @@ impl LeaseRenewer for TickRenewals {
 
 fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
     let tasks = Tasks::new();
-    tasks.spawn(liveness::drive(server.clone(), tasks.stopping()));
+    tasks.spawn(liveness::drive(server.clone(), tokio::runtime::Handle::current(), tasks.stopping()));
     tasks
 }
 

@@ -34,6 +34,7 @@ pub(super) fn start(
     history: &HistoryParts,
     background: &Tasks,
     opamp_runtime: &Handle,
+    raft_runtime: &Handle,
 ) -> Tasks {
     background.spawn(reconcile::drive(server.clone(), background.stopping()));
     background.spawn(timers::drive(server.clone(), background.stopping()));
@@ -46,7 +47,7 @@ pub(super) fn start(
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
     // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.tasks;
-    final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
+    final_tasks.spawn_on(raft_runtime, liveness::drive(server.clone(), Handle::current(), final_tasks.stopping()));
     // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
     final_tasks.spawn_on(opamp_runtime, batches::drive(server.clone(), final_tasks.stopping()));
     // The drain waits for this task, which saves the series of the data flow when it stops.

@@ -210,7 +210,7 @@ pub async fn run(
     let (server, history) = build_server(&config, &keys, clock, changes, (node, epoch))?;
     let agents = (&server, &history);
     expose_agents(&config, agents, &peering, &peer_service, &backend);
-    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics)?;
+    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics, &log.raft_runtime)?;
     duties::start_backups(&config, &server, &store, &tasks.duties);
     start_cluster_tasks(&config, &server, &peering, (lag, keys), &tasks.background);
     let info = tasks.node_info(node, &config);
@@ -410,11 +410,12 @@ fn serve(
     certificates: &ListenerCertificates,
     (server, history): (&Arc<AgentServer>, &HistoryParts),
     metrics: Metrics,
+    raft_runtime: &DedicatedRuntime,
 ) -> Result<NodeTasks, RunError> {
     let listener = listen_for_agents(listeners.opamp, listeners.opamp_address)?;
     let opamp_runtime = DedicatedRuntime::for_agents()?;
     let background = Tasks::new();
-    let duties = duties::start(config, server, history, &background, opamp_runtime.handle());
+    let duties = duties::start(config, server, history, &background, opamp_runtime.handle(), raft_runtime.handle());
     let export = history.start_export(config, server, &background);
     background.spawn(run_metrics_upkeep(metrics, background.stopping()));
     let batches = server.tasks.clone();

@@ -53,7 +53,7 @@ impl Timings for ProposalMetrics {
 pub(super) struct RunningLog {
     /// The handle for proposals and reads.
     pub(super) consensus: Consensus,
-    raft_runtime: DedicatedRuntime,
+    pub(super) raft_runtime: DedicatedRuntime,
 }
 
 impl RunningLog {

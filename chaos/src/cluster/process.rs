@@ -194,7 +194,7 @@ fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Ta
     tasks.spawn(delivery::drive_deliveries(server.clone(), stop.clone()));
     tasks.spawn(delivery::drive_marks(server.clone(), stop.clone()));
     tasks.spawn(batches::drive(server.clone(), server.tasks.stopping()));
-    tasks.spawn(liveness::drive(server.clone(), server.tasks.stopping()));
+    tasks.spawn(liveness::drive(server.clone(), tokio::runtime::Handle::current(), server.tasks.stopping()));
     server.changes.check_all();
     let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
     let (agent_server, name, delay, until) = hold(leases::ROLLOUT);
