@@ -1,22 +1,25 @@
 //! Updates the desired configuration of this node's sessions when the fleet changes.
 //!
-//! Every offer causes reports, which wait in memory for the log. A pass that starts very many offers is therefore
-//! paced by the log. Changes of single agents overtake such a pass.
+//! Every offer causes reports, which wait in memory for the log. If a change starts very many offers, most of them
+//! therefore wait in a *backlog*, which is paced by the log. Groups take turns in it, and changes of single agents
+//! overtake it.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::ids::InstanceUid;
+use ampora_raft::ids::{ConfigHash, InstanceUid};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::{AgentSet, MovedSessions};
+use super::registry::pause_after_scan;
 use super::server::AgentServer;
 use super::{claims, desired};
 
 /// The number of agents processed before yielding, which takes a few hundred microseconds.
 const AGENTS_PER_YIELD: usize = 256;
 
-/// The number of offers that a pass starts at full speed.
+/// The number of offers that start at full speed while there is no backlog.
 const UNPACED_OFFERS: usize = 16_384;
 
 /// The pause for each further offer, which gives the sockets time to send it.
@@ -32,13 +35,50 @@ const OFFER_PAUSE_MAX: Duration = Duration::from_millis(10);
 /// The wait of the oldest report from which the log is behind.
 const LAG_MAX_MS: u64 = 500;
 
+/// The name of an agent's group, if it has one.
+type GroupName = Option<Arc<str>>;
+
+/// The agents whose next offer has to wait.
+#[derive(Default)]
+struct Backlog {
+    by_group: BTreeMap<GroupName, VecDeque<InstanceUid>>,
+    last_turn: GroupName,
+}
+
+impl Backlog {
+    /// Takes some agents of the next group.
+    fn next_turn(&mut self) -> Option<Vec<InstanceUid>> {
+        let later = self.by_group.keys().find(|group| **group > self.last_turn);
+        self.last_turn = later.or_else(|| self.by_group.keys().next())?.clone();
+        let agents = self.by_group.get_mut(&self.last_turn)?;
+        let turn = agents.drain(..agents.len().min(AGENTS_PER_YIELD)).collect();
+        self.by_group.retain(|_, agents| !agents.is_empty());
+        Some(turn)
+    }
+}
+
 /// Applies changes of the fleet to this node's sessions until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let work = async {
+        let mut backlog = Backlog::default();
         loop {
-            let mut is_pass_due = apply(&server, server.changes.next_desired().await).await;
-            while is_pass_due {
-                is_pass_due = reconcile_all(&server).await;
+            let mut is_scan_due = apply(&server, server.changes.next_desired().await).await;
+            while is_scan_due {
+                is_scan_due = scan(&server, &mut backlog).await;
+                // Frequent changes must leave time for the backlog.
+                let mut until_scan = pause_after_scan(Duration::ZERO, server.registry.count());
+                while (!is_scan_due || !until_scan.is_zero())
+                    && let Some(turn) = backlog.next_turn()
+                {
+                    turn.iter().for_each(|uid| reconcile(&server, *uid));
+                    let mut pause = Pause::new(turn.len(), server.batches.taken_ops());
+                    let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
+                    while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
+                        tokio::time::sleep(step).await;
+                        is_scan_due |= apply(&server, server.changes.take_desired()).await;
+                    }
+                    until_scan = until_scan.saturating_sub(pause.waited);
+                }
             }
         }
     };
@@ -60,28 +100,47 @@ async fn apply(server: &Arc<AgentServer>, (agents, lost_sessions): (AgentSet, Mo
     false
 }
 
-/// Checks all agents. Returns `true` if the fleet has meanwhile changed so that they must be checked again.
-async fn reconcile_all(server: &Arc<AgentServer>) -> bool {
-    let (mut offers, mut is_pass_due) = (0, false);
+/// Checks all agents, and replaces the backlog. Returns `true` if the fleet has meanwhile changed so that they must be
+/// checked again.
+async fn scan(server: &Arc<AgentServer>, backlog: &mut Backlog) -> bool {
+    let mut unpaced = if std::mem::take(&mut backlog.by_group).is_empty() { UNPACED_OFFERS } else { 0 };
+    let mut is_scan_due = false;
     for chunk in server.registry.uids_by_connection().chunks(AGENTS_PER_YIELD) {
-        let started = chunk.iter().filter(|uid| reconcile(server, **uid)).count();
-        offers += started;
-        if started > 0 && offers > UNPACED_OFFERS {
-            let mut pause = Pause::new(started, server.batches.taken_ops());
-            let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
-            while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
-                tokio::time::sleep(step).await;
-                is_pass_due |= apply(server, server.changes.take_desired()).await;
+        for &uid in chunk {
+            match group_of_new_offer(server, uid) {
+                Some(group) if unpaced == 0 => backlog.by_group.entry(group).or_default().push_back(uid),
+                group => {
+                    unpaced -= usize::from(group.is_some());
+                    reconcile(server, uid);
+                }
             }
-        } else {
-            tokio::task::yield_now().await;
-            is_pass_due |= apply(server, server.changes.take_desired()).await;
         }
+        tokio::task::yield_now().await;
+        is_scan_due |= apply(server, server.changes.take_desired()).await;
     }
-    is_pass_due
+    is_scan_due
 }
 
-/// The pause after some offers of a paced pass.
+/// Returns the group of an agent whose update would only start another offer, and can therefore wait.
+///
+/// An update cannot wait if it ends the session, or replaces an offer that the agent has yet to fetch.
+fn group_of_new_offer(server: &AgentServer, uid: InstanceUid) -> Option<GroupName> {
+    let (fence, hash, has_telemetry) = server
+        .registry
+        .get(uid)?
+        .with(|state| (state.ownership.fence(), state.session.desired(), state.session.offered_telemetry().is_some()));
+    let view = server.consensus.view();
+    let record =
+        view.fleet.agent_record(uid).filter(|record| record.session.is_some_and(|it| Some(it.fence) == fence))?;
+    let desired = view.fleet.desired(record);
+    let (offer, config) = (record.offer_of(desired.version.as_ref()?), &record.config);
+    let has_fetched =
+        |hash| config.sent_hash == Some(ConfigHash(hash)) || config.reported_hash.as_deref() == Some(&hash[..]);
+    let is_new = (Some(offer.hash.0), offer.telemetry) != (hash, has_telemetry);
+    (is_new && hash.is_none_or(has_fetched)).then(|| desired.group.map(|group| Arc::clone(&group.name)))
+}
+
+/// The pause after one turn of the backlog.
 struct Pause {
     offers: u32,
     /// The count of taken operations at which the offers are paid for.
@@ -105,10 +164,10 @@ impl Pause {
     }
 }
 
-/// Updates the session of one agent. Returns `true` if it has got another configuration to offer.
-fn reconcile(server: &Arc<AgentServer>, uid: InstanceUid) -> bool {
+/// Updates the session of one agent.
+fn reconcile(server: &Arc<AgentServer>, uid: InstanceUid) {
     let Some(agent) = server.registry.get(uid) else {
-        return false;
+        return;
     };
     // The fence is read before the view, so that the view includes its grant.
     let (fence, view) = (agent.fence(), server.consensus.view());
@@ -118,18 +177,15 @@ fn reconcile(server: &Arc<AgentServer>, uid: InstanceUid) -> bool {
         claims::session_moved(server, uid, fence);
     }
     let Some(record) = record else {
-        return false;
+        return;
     };
-    let (is_new, deadline) = agent.with(|state| {
-        let before = state.session.desired();
+    let deadline = agent.with(|state| {
         let is_unassigned = desired::update_session(server, &view.fleet, record, state);
-        let is_new = state.session.desired().is_some_and(|hash| Some(hash) != before);
-        (is_new, is_unassigned.then(|| state.session.poll_timeout()).flatten())
+        is_unassigned.then(|| state.session.poll_timeout()).flatten()
     });
     // If the configuration is no longer assigned, this timer ends any pending push.
     server.schedule(uid, deadline);
     agent.wake();
-    is_new
 }
 
 #[cfg(test)]
@@ -143,6 +199,15 @@ mod tests {
             ms += u64::try_from(step.as_millis()).unwrap();
         }
         ms
+    }
+
+    #[test]
+    fn a_small_group_does_not_wait_for_a_large_one() {
+        let group = |name: Option<&str>, size| (name.map(Arc::from), (0..size).map(InstanceUid::from_u128).collect());
+        let by_group = [group(None, 1), group(Some("large"), 600), group(Some("small"), 10)].into();
+        let mut backlog = Backlog { by_group, last_turn: None };
+        let turns = std::iter::from_fn(|| backlog.next_turn()).map(|turn| turn.len());
+        assert_eq!(Vec::from_iter(turns), [256, 10, 1, 256, 88]);
     }
 
     #[test]

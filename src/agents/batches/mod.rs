@@ -41,6 +41,9 @@ const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 /// The maximum number of rows that one operation touches: a rename moves a record and its enrollment.
 const ROWS_PER_OP_MAX: usize = 4;
 
+/// The size at which the rate limits of the number and the bytes of reports are about equally strict.
+const ORDINARY_OP_BYTES: usize = 512;
+
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
 const SHUTDOWN_TIME: BootTime = BootTime::MAX;
 
@@ -82,7 +85,7 @@ struct OpQueue {
     limiter: ReportLimiter,
     /// Alternates with each place in a batch.
     is_turn_of_reports: bool,
-    /// The number of operations in all batches so far.
+    /// The number of operations in all batches so far. Large ones count as several.
     taken_ops: u64,
 }
 
@@ -327,7 +330,7 @@ impl Batcher {
             bytes += encoded_bytes(&queued.op);
             batch.push(queued);
         }
-        queue.taken_ops += batch.len() as u64;
+        queue.taken_ops += batch.len().max(bytes / ORDINARY_OP_BYTES) as u64;
         OpBatch { epoch: queue.epoch, ops: batch }
     }
 
