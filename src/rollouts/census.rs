@@ -56,6 +56,8 @@ pub struct Census {
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
     pub(crate) changes_at: Option<FleetTime>,
+    /// The fleet time of the latest offer to an agent that was known before the rollout.
+    pub(crate) last_offer_at: Option<FleetTime>,
     /// The latest reading of the data gate, which the caller adds before it plans.
     pub data_reading: Option<DataReading>,
     data_sample: Option<DataSample>,
@@ -133,6 +135,7 @@ impl Census {
             failures: Vec::new(),
             returns: Returns::default(),
             changes_at: None,
+            last_offer_at: None,
             data_reading: None,
             data_sample: DataSample::of(rollout),
             has_dedicated_token,
@@ -153,6 +156,9 @@ impl Census {
             Some(at) if at <= now => self.due.extend((self.due.len() < FAILED_STEP).then_some(agent.uid)),
             _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
         }
+        // New agents may never stop arriving.
+        let offered_at = trial.filter(|_| agent.first_seen <= rollout.started_at).map(|trial| trial.offered_at);
+        self.last_offer_at = self.last_offer_at.max(offered_at);
         let guest_token = self.guest_token(fleet, agent);
         if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
             sample.add(agent, trial, standing, guest_token.is_some());

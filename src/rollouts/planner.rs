@@ -44,6 +44,9 @@ const IN_FLIGHT_MS: u64 = 1_000;
 /// is longer.
 const RETURN_TIMEOUT_MS: u64 = 300_000;
 
+/// The same for each agent of a very large rollout, because nodes pace their offers.
+const RETURN_MS_PER_AGENT: u64 = 3;
+
 /// The time as the planner sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
@@ -80,6 +83,8 @@ struct Planner<'a> {
     now: FleetTime,
     /// The fleet time until which the current stage waits for answers.
     deadline: FleetTime,
+    /// The fleet time from which no more offers are expected, because none has been made for a long time.
+    offers_end_at: Option<FleetTime>,
 }
 
 /// Decides the next step of a rollout.
@@ -87,7 +92,8 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let rollout = &*census.rollout;
     let deadline = rollout.offering_since.max(now.planning_since) + rules.confirm_timeout_ms;
     let data_gate = DataGate::of(census, now.fleet_time);
-    let planner = Planner { census, rollout, rules, data_gate, now: now.fleet_time, deadline };
+    let offers_end_at = census.last_offer_at.map(|at| at.max(now.planning_since) + rules.confirm_timeout_ms);
+    let planner = Planner { census, rollout, rules, data_gate, now: now.fleet_time, deadline, offers_end_at };
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
     let next = if rollout.is_active() {
@@ -108,7 +114,7 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         Next::Idle => (None, None),
     };
     progress.data = planner.data_gate.to_store(step.as_ref());
-    let checks = [until, census.changes_at, schedule_check, Some(deadline)];
+    let checks = [until, census.changes_at, schedule_check, Some(deadline), offers_end_at];
     let Rollout { id, revision, failures_seen, .. } = *rollout;
     Decision {
         rollout_move: (step.is_some() || progress != rollout.progress).then_some(RolloutMove {
@@ -255,7 +261,7 @@ impl Planner<'_> {
         let (works, against) = self.evidence(stage);
         // Agents that a pause or the window keeps from the release must not miss most of the soak time.
         let has_evidence = works > 0 && (rollout.may_offer() || stage[Unsent] <= works);
-        let is_waiting = stage.sum(Standing::AWAITED) > 0 && self.now < self.deadline;
+        let is_waiting = stage.sum(Standing::AWAITED) > 0 && self.now < self.deadline || self.is_offering(stage);
         match soaks_until(rollout) {
             Some(_) if !has_evidence => Next::Take(Step::Suspend),
             None if has_evidence && (!is_waiting || opened.soaked_ms > 0) => Next::Take(Step::Soak),
@@ -266,6 +272,11 @@ impl Planner<'_> {
             Some(_) if is_waiting || rollout.state == RolloutState::Paused => Next::Idle,
             Some(_) => self.conclude(works, against, Step::Pass),
         }
+    }
+
+    /// Returns `true` while the nodes work their way through these agents. That takes minutes if they are very many.
+    fn is_offering(&self, agents: &Tally) -> bool {
+        agents.sum(&[Unsent, Pending]) > 0 && self.offers_end_at.is_some_and(|at| self.now < at)
     }
 
     fn planned_stage(&self) -> Option<&Stage> {
@@ -332,6 +343,7 @@ impl Planner<'_> {
         match reached[Works] + self.census.unchanged[Works] {
             0 if reached.present() + self.census.unchanged.present() == 0 => Next::Blocked(Obstacle::NoAgent),
             _ if self.now <= until => Next::Until(until + 1),
+            _ if self.is_offering(&reached) => Next::Idle,
             0 => Next::Blocked(Obstacle::NoWorkingAgent),
             works => self.conclude(works, reached.sum(&[Failed, Unhealthy, Suspect]), Step::End),
         }
@@ -359,7 +371,9 @@ impl Planner<'_> {
             (0, 0) => IN_FLIGHT_MS,
             // A supervisor may report a failure because the bad release is slow to shut down, and then recover.
             (0, _) => timeout_ms,
-            _ => timeout_ms.max(RETURN_TIMEOUT_MS),
+            _ => {
+                timeout_ms.max(RETURN_TIMEOUT_MS).max(RETURN_MS_PER_AGENT * u64::from(self.census.reached().members()))
+            }
         };
         let until = self.rollout.changed_at_fleet + wait_ms;
         if self.now < until {

@@ -95,6 +95,8 @@ pub(super) struct Agent {
     pub(super) is_sick: bool,
     /// The seconds that its reports need to reach the log.
     pub(super) lag: u64,
+    /// The time until which its node has other offers to make.
+    pub(super) deferred_until: u64,
     /// The time at which a pod leaves.
     pub(super) leaves_at: Option<u64>,
     pub(super) session: Option<Session>,
@@ -124,6 +126,7 @@ impl Agent {
             flaws: BTreeMap::new(),
             is_sick: false,
             lag: 0,
+            deferred_until: 0,
             leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
             session: None,
             collector: None,

@@ -26,6 +26,23 @@ fn slow_start_begins_with_ten_agents_or_one_and_then_doubles() {
 }
 
 #[test]
+fn the_gates_watch_a_release_for_as_long_as_its_offers_go_out() {
+    for edit in [put("prod").pace(Pace::AllAtOnce), put("prod").start(plan([percent(100, 10)]))] {
+        let mut world = prod(0, 40);
+        for (agent, at) in world.agents.iter_mut().zip((world.now..).step_by(10)) {
+            agent.deferred_until = at;
+        }
+        world.spoil_on(20..40, 2, Flaw::Rejected);
+        world.edit(edit.version(2));
+        world.run(190);
+        let rollout = world.rollout("prod");
+        assert!(rollout.stages.iter().all(|stage| stage.state == StageState::Running), "{:?}", rollout.stages);
+        world.finish();
+        assert_eq!((world.rollout("prod").state, world.running(2)), (RolloutState::RolledBack, 0));
+    }
+}
+
+#[test]
 fn silent_agents_delay_a_batch_and_do_not_grow_it() {
     let mut world = prod(0, 40);
     world.edit(put("prod").version(2));

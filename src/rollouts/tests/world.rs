@@ -272,7 +272,9 @@ impl World {
         loop {
             for agent in self.agents.iter_mut().filter(|agent| agent.session.is_some()) {
                 agent.report(self.now);
-                if let Some(files) = agent.due_offer(&self.fleet) {
+                if self.now >= agent.deferred_until
+                    && let Some(files) = agent.due_offer(&self.fleet)
+                {
                     self.referee.offered(self.now, &self.fleet, agent, files);
                     agent.receive(files, self.now);
                 }
