@@ -249,6 +249,8 @@ fn credential_purpose(owner: &str) -> Vec<u8> {
 mod tests {
     use ampora_raft::proposal::{Edit, Entry, Origin, Proposal, PutSecret};
     use ampora_time::{FleetTime, WallTime};
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
 
     use super::*;
 
@@ -256,6 +258,24 @@ mod tests {
         let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
         let entry = Entry { fleet_time: FleetTime::ZERO, wall_time: WallTime::ZERO, origin, proposal: proposal.into() };
         fleet.apply(1, &entry).outcome.check().unwrap();
+    }
+
+    /// Another implementation of HMAC and AES-GCM has computed these bytes.
+    #[test]
+    fn stored_keys_values_and_digests_keep_their_meaning() {
+        let [key, data_key] = [7, 8].map(|byte| Key::from_text(&STANDARD.encode([byte; 32])).unwrap());
+        let sealed = |key: &Key, nonce, text| Sealed {
+            key: key.id(),
+            nonce: [nonce; 12],
+            bytes: STANDARD.decode(text).unwrap(),
+        };
+        let wrapped = sealed(&key, 1, "XJuSZqGlmKvLEIZgquIxfkU+amweuKm/mfu0/9SERnS7nHEh6hdz1GLjdZXqsRaH");
+        let data_key = key.open_key(&(data_key.id(), wrapped)).unwrap();
+        let value = sealed(&data_key, 2, "qr9gwZNwU9Vu0ruyom+U4t1GJeCi");
+        assert_eq!(data_key.open(&purpose("name", ValueId([9; 16])), &value).unwrap(), b"value");
+        let credential = sealed(&data_key, 3, "cCW6Z+oApfcs+K7+XZc/jXenbMgMvdvxyho=");
+        assert_eq!(data_key.open(&credential_purpose("owner"), &credential).unwrap(), b"credential");
+        assert_eq!(STANDARD.encode(data_key.digest(b"message")), "8Da92mbV81zty3lZeh0V0SjpHaidyCYs3Iisy55O5yc=");
     }
 
     fn put(fleet: &mut Fleet, vault: &Vault, name: &str, text: &str) -> ValueId {

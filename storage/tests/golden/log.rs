@@ -54,11 +54,11 @@ impl EffectSink for IgnoreEffects {
 
 type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
-fn log_id(index: u64) -> LogIdOf<TypeConfig> {
+pub(crate) fn log_id(index: u64) -> LogIdOf<TypeConfig> {
     LogIdOf::<TypeConfig>::new(LeaderId::new_committed(3, 1), index)
 }
 
-fn entries() -> Vec<EntryOf<TypeConfig>> {
+pub(crate) fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
     let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).unwrap();
     let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() }));

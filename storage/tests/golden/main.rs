@@ -3,12 +3,15 @@
 //!
 //! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. A new
 //! kind of stored value needs a sample in these tests. `AMPORA_REWRITE=1 cargo test -p ampora-storage --test golden`
-//! records the lines again. A line that has been released must never change. Each file belongs to one test.
+//! adds the missing lines. It changes none, because a released line must stay. Each file belongs to one test.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod approval;
 mod backup;
+mod bodies;
+mod consensus;
 mod credentials;
+mod flow;
 mod history;
 mod last_backup;
 mod log;
@@ -41,21 +44,22 @@ fn golden_samples(file: &str) -> BTreeMap<String, String> {
     lines.map(|(name, hex)| (name.to_owned(), hex.to_owned())).collect()
 }
 
-/// Changes the lines of a golden file if `AMPORA_REWRITE` is set.
-fn rewrite(file: &str, change: impl FnOnce(&mut BTreeMap<String, String>)) {
-    if std::env::var_os("AMPORA_REWRITE").is_some() {
-        let mut samples = golden_samples(file);
-        change(&mut samples);
+/// Returns the bytes that a golden file records for the sample `name`. If it has none and `AMPORA_REWRITE` is set, it
+/// gets `bytes`.
+fn recorded(file: &str, name: &str, bytes: &[u8]) -> Vec<u8> {
+    let mut samples = golden_samples(file);
+    if !samples.contains_key(name) {
+        assert!(std::env::var_os("AMPORA_REWRITE").is_some(), "{file} has no line {name}");
+        samples.insert(name.to_owned(), hex::encode(bytes));
         let text: String = samples.iter().map(|(name, hex)| format!("{name} {hex}\n")).collect();
         std::fs::write(path(file), text).unwrap();
     }
+    hex::decode(&samples[name]).unwrap()
 }
 
 /// Checks that `bytes` equal the bytes that the golden file records for the sample `name`.
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
-    let hex = hex::encode(bytes);
-    rewrite(file, |samples| drop(samples.insert(name.to_owned(), hex.clone())));
-    assert_eq!(golden_samples(file).get(name), Some(&hex), "{name} is not encoded as {file} records");
+    assert_eq!(hex::encode(bytes), hex::encode(recorded(file, name, bytes)), "{name} is not encoded as {file} records");
 }
 
 /// Checks that `value` encodes to the bytes that the golden file records for `name`, and that those bytes decode to
@@ -77,7 +81,6 @@ fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
     for kind in kinds {
         assert!(samples.iter().any(|name| name.split('.').next() == Some(kind)), "{kind} has no sample in {file}");
     }
-    rewrite(file, |lines| lines.retain(|name, _| samples.contains(name)));
     for name in golden_samples(file).keys() {
         assert!(samples.contains(name), "{file} has a line {name}, but no sample has that name");
     }
