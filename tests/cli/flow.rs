@@ -57,6 +57,7 @@ mod nightly {
         let id = started["id"].as_str().unwrap();
         node.until_rollout(id, "the rollback", |rollout| rollout.ended_at.is_some());
         let details = run_line(&node, &format!("rollouts show {id}")).ok();
-        assert_contains(&details, &["rolled back", "losing: The new version loses logs", "logs.example.com:443"]);
+        assert_contains(&details, &["rolled back", "data         losing", "logs.example.com:443"]);
+        assert_eq!(details.matches("The new version loses logs").count(), 1, "{details}");
     }
 }
