@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use ampora_rest::agents::SHOW_AGENT_HEALTH;
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::dispatches::{DeliveryState, Dispatch, NewDispatch, NewTarget};
+use ampora_rest::dispatches::{DeliveryState, Dispatch, DispatchQuery, NewDispatch, NewTarget};
 use ampora_rest::endpoint::Call;
 use ampora_test_kit::TIMEOUT;
 use ampora_test_kit::requests::{agents_of, one_agent, push_config, restart};
@@ -20,7 +19,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(100);
 /// Creates a dispatch, and checks that its only delivery goes to this agent and succeeds within `limit`.
 pub(crate) fn deliver(
     testbed: &Testbed,
-    create: &Call<Dispatch, ChangeQuery, NewDispatch>,
+    create: &Call<Dispatch, DispatchQuery, NewDispatch>,
     uid: &str,
     limit: Duration,
 ) {

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::selector::Selector;
-use ampora_rest::changes::ChangeQuery;
 use ampora_rest::client::Reply;
 use ampora_rest::dispatches::{
-    CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Delivery, Dispatch, DispatchDryRun, DispatchState, DispatchSummary,
-    NewAction, NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
+    CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Delivery, Dispatch, DispatchDryRun, DispatchQuery, DispatchState,
+    DispatchSummary, NewAction, NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
 };
 use ampora_rest::paging::PageQuery;
 use base64::Engine;
@@ -153,7 +152,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     };
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
-        let query = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+        let query = DispatchQuery { dry_run: Some(true), ..DispatchQuery::default() };
         let call = CREATE_DISPATCH.call().query(&query).body(&body).returning::<DispatchDryRun>();
         let Reply { status, body: dry_run, mut json } = context.client.call(call).await?;
         if args.bulk.dry_run {

@@ -5,14 +5,13 @@ mod response;
 
 pub use self::request::*;
 pub use self::response::*;
-use crate::changes::ChangeQuery;
 use crate::paging::PageQuery;
 
 endpoints! {
     /// List dispatches, newest first
     LIST_DISPATCHES = GET "/api/v1/dispatches" query(PageQuery) -> DispatchList;
     /// Send an instruction to agents
-    CREATE_DISPATCH = POST "/api/v1/dispatches" query(ChangeQuery) body(NewDispatch) -> Dispatch;
+    CREATE_DISPATCH = POST "/api/v1/dispatches" query(DispatchQuery) body(NewDispatch) -> Dispatch;
     /// Get a dispatch and its deliveries
     SHOW_DISPATCH = GET "/api/v1/dispatches/{id}" query(PageQuery) -> Dispatch;
     /// Cancel queued deliveries

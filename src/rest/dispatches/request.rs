@@ -1,7 +1,17 @@
 //! The request that creates a dispatch.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
+
+/// Query parameters that preview or limit a dispatch.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct DispatchQuery {
+    /// Reports which agents would get the instruction, without sending it.
+    pub dry_run: Option<bool>,
+    /// Fails the request with 409 `too_many_affected` if more agents would get the instruction.
+    pub max_affected: Option<usize>,
+}
 
 /// The default for `expires_in_seconds`.
 pub const DEFAULT_EXPIRY_SECONDS: u64 = 3600;

@@ -3,7 +3,7 @@
 use ampora_rest::agents::{AgentListQuery, AgentRowList, FullAgentList, LIST_AGENTS};
 use ampora_rest::changes::ChangeQuery;
 use ampora_rest::configurations::{CREATE_VERSION, CreatedVersion, NewFile, NewVersion, UploadQuery};
-use ampora_rest::dispatches::{CREATE_DISPATCH, Dispatch, NewAction, NewDispatch, NewTarget, NoOptions};
+use ampora_rest::dispatches::{CREATE_DISPATCH, Dispatch, DispatchQuery, NewAction, NewDispatch, NewTarget, NoOptions};
 use ampora_rest::endpoint::Call;
 use ampora_rest::groups::{Assignment, Group, PUT_GROUP, Pace, PutGroup};
 use ampora_rest::regions::NewInvitation;
@@ -87,16 +87,16 @@ pub fn agents_of(selector: &str) -> NewTarget {
 }
 
 /// Tells agents to restart.
-pub fn restart(target: NewTarget) -> Call<Dispatch, ChangeQuery, NewDispatch> {
+pub fn restart(target: NewTarget) -> Call<Dispatch, DispatchQuery, NewDispatch> {
     dispatch(NewAction { restart: Some(NoOptions {}), ..NewAction::default() }, target)
 }
 
 /// Offers agents their configuration again.
-pub fn push_config(target: NewTarget) -> Call<Dispatch, ChangeQuery, NewDispatch> {
+pub fn push_config(target: NewTarget) -> Call<Dispatch, DispatchQuery, NewDispatch> {
     dispatch(NewAction { push_config: Some(NoOptions {}), ..NewAction::default() }, target)
 }
 
-fn dispatch(action: NewAction, target: NewTarget) -> Call<Dispatch, ChangeQuery, NewDispatch> {
+fn dispatch(action: NewAction, target: NewTarget) -> Call<Dispatch, DispatchQuery, NewDispatch> {
     CREATE_DISPATCH.call().body(&NewDispatch {
         action,
         target,

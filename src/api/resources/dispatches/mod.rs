@@ -16,10 +16,9 @@ use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch};
 use ampora_raft::records::{Action, Dispatch, DispatchState, Target};
 use ampora_raft::rows::RowKey;
-use ampora_rest::changes::ChangeQuery;
 use ampora_rest::dispatches::{
     self as rest, CANCEL_DISPATCH, CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, DispatchDryRun, DispatchList,
-    LIST_DISPATCHES, NewAction, NewDispatch, NewMessage, NoOptions, RestartPace, SHOW_DISPATCH,
+    DispatchQuery, LIST_DISPATCHES, NewAction, NewDispatch, NewMessage, NoOptions, RestartPace, SHOW_DISPATCH,
 };
 use ampora_rest::paging::PageQuery;
 use axum::Json;
@@ -119,11 +118,11 @@ fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
 /// `POST /dispatches`.
 async fn create(
     State(api): State<Api>,
-    QueryParams(query): QueryParams<ChangeQuery>,
+    QueryParams(query): QueryParams<DispatchQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewDispatch = write.json()?;
-    let query = query.with_max_affected(form.max_affected);
+    let is_dry_run = query.dry_run == Some(true);
     let (action, required_capabilities) = parse_action(form.action)?;
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
     let (target_choice, chosen_agents) = target::resolve(form.target, &api).await?;
@@ -134,10 +133,10 @@ async fn create(
     // A replayed request returns its original result, even if more agents match by now.
     let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
     let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
-    if query.is_dry_run() || !is_replay {
-        recipients.check_max_affected(query.max_affected)?;
+    if is_dry_run || !is_replay {
+        recipients.check_max_affected(query.max_affected.into_iter().chain(form.max_affected).min())?;
     }
-    if query.is_dry_run() {
+    if is_dry_run {
         return Ok(Json(recipients.to_dry_run(&index.fleet)).into_response());
     }
     let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);

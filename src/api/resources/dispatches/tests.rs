@@ -112,6 +112,8 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     let refused = post_dispatch(&app, restart(2)).await;
     let refused = refused.problem(409, "too_many_affected");
     assert_eq!(refused["detail"], "3 agents would get this, and the limit is 2");
+    let commented = app.write(Method::POST, "/dispatches?comment=why").json(&restart(3)).send().await;
+    assert_eq!(commented.status, 400, "a dispatch does not record a comment");
     let dry_run = app.write(Method::POST, "/dispatches?dry_run=true").json(&restart(3)).send().await.ok(200);
     assert_eq!(
         dry_run,
