@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::run::RunError;
 
-/// How far the nice value of the Raft thread is below that of the node. The thread then weighs as much as nine others.
+/// How far the nice value of a Raft thread is below that of the node. The thread then weighs as much as nine others.
 const RAFT_PRIORITY: i32 = 10;
 
 /// A runtime that an async task may drop. Dropping it cancels its tasks.
@@ -39,7 +39,7 @@ impl DedicatedRuntime {
         builder.on_thread_park(move || {
             thread_local!(static HAS_PARKED: Cell<bool> = const { Cell::new(false) });
             if !HAS_PARKED.replace(true) {
-                set_nice_value(ordinary - RAFT_PRIORITY);
+                take_precedence();
             }
         });
         Self::start(builder, "the threads of the replicated log")
@@ -66,10 +66,15 @@ impl DedicatedRuntime {
     }
 }
 
+/// Raises the priority of the calling thread by [`RAFT_PRIORITY`], if the system permits.
+pub(super) fn take_precedence() {
+    set_nice_value(getpriority_process(None).unwrap_or_default() - RAFT_PRIORITY);
+}
+
 /// Sets the nice value of the calling thread. On Linux, each thread has its own; see setpriority(2).
 fn set_nice_value(value: i32) {
     if let Err(error) = setpriority_process(None, value) {
-        tracing::debug!(%error, "cannot raise the priority of the Raft thread");
+        tracing::debug!(%error, "cannot raise the priority of a Raft thread");
     }
 }
 

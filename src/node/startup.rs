@@ -27,7 +27,7 @@ use ampora_time::Clock;
 
 use super::listeners::BoundListeners;
 use super::run::RunError;
-use super::runtime::DedicatedRuntime;
+use super::runtime::{DedicatedRuntime, take_precedence};
 
 /// The number of times that a cluster's only voter retries a startup proposal. It may not have elected itself yet.
 const STARTUP_RETRIES_MAX: u32 = 50;
@@ -68,7 +68,9 @@ impl RunningLog {
         clock: Arc<dyn Clock>,
         effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
-        let log = store.log();
+        // A leader with a slow disk must be replaced before the leases of the nodes expire.
+        let log = store.log().with_thread(config.liveness_ttl / 4, take_precedence);
+        let log = log.map_err(|source| RunError::Setup { what: "the thread of the replicated log", source })?;
         let rows = store.rows();
         let runtime = raft_runtime.handle().clone();
         let consensus = runtime

@@ -15,6 +15,7 @@ mod format;
 pub mod history;
 pub mod kv;
 pub mod log;
+mod log_thread;
 pub mod parts;
 pub mod postgres;
 pub mod replay;

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::consensus::AppliedState;
 use ampora_raft::consensus::type_config::TypeConfig;
@@ -20,6 +21,7 @@ use openraft::{EntryPayload, OptionalSend};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS, CrashKv, Kv, Op};
+use crate::log_thread::LogThread;
 use crate::parts;
 
 /// Key prefix of entries. The index follows, big-endian.
@@ -63,6 +65,7 @@ pub struct LogEnd {
 pub struct Log {
     kv: Arc<dyn Kv>,
     flusher: Flusher,
+    thread: LogThread,
 }
 
 fn entry_key(index: u64) -> Vec<u8> {
@@ -86,7 +89,31 @@ pub fn durable_index(disk: &CrashKv) -> Option<u64> {
 impl Log {
     /// Returns the log that `kv` holds.
     pub fn new(kv: Arc<dyn Kv>, flusher: Flusher) -> Self {
-        Self { kv, flusher }
+        Self { kv, flusher, thread: LogThread::default() }
+    }
+
+    /// Moves openraft's reads and writes to a new thread, so that a slow disk does not delay heartbeats. The thread calls
+    /// `on_start` first.
+    ///
+    /// Once the disk has been slow for `stall_max`, reads block their caller's thread. A leader that cannot replicate
+    /// thus falls silent, and is replaced.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be started.
+    pub fn with_thread(self, stall_max: Duration, on_start: impl FnOnce() + Send + 'static) -> io::Result<Self> {
+        Ok(Self { thread: LogThread::start(stall_max, on_start)?, ..self })
+    }
+
+    /// Queues a write, which all later jobs see.
+    fn submit(&self, job: impl FnOnce(&Self) -> io::Result<()> + Send + 'static) -> io::Result<()> {
+        let log = self.clone();
+        self.thread.submit(move || job(&log))
+    }
+
+    /// Runs a job after all earlier ones, and returns its result.
+    async fn run<T: Send + 'static>(&self, job: impl FnOnce(&Self) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+        let log = self.clone();
+        self.thread.run(move || job(&log)).await
     }
 
     /// Initializes an empty log for a restore, so that it continues after `state`. Also stores a vote for `node`.
@@ -144,6 +171,33 @@ impl Log {
     fn write<T: serde::Serialize>(&self, kind: EnvelopeKind, key: &[u8], value: &T) -> io::Result<()> {
         let mut ops = Vec::new();
         parts::put(&*self.kv, &mut ops, key, &encode(kind, value)?)?;
+        self.kv.batch(ops)
+    }
+
+    fn state(&self) -> io::Result<LogState<TypeConfig>> {
+        let purged: Option<LogId> = self.read(EnvelopeKind::LogId, PURGED_KEY)?;
+        let last = match self.kv.last(&[ENTRIES], &[ENTRIES_END])? {
+            Some((key, _)) => {
+                // the key ends with the part number
+                let entry = key.get(..ENTRY_KEY_BYTES).unwrap_or_default();
+                let entry: Option<Entry> = self.read(EnvelopeKind::LogEntry, entry)?;
+                entry.map(|entry| entry.log_id())
+            }
+            None => purged,
+        };
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last.max(purged) })
+    }
+
+    fn write_entries(&self, entries: Vec<Entry>) -> io::Result<()> {
+        let mut ops = Vec::new();
+        for entry in entries {
+            let bytes = encode(EnvelopeKind::LogEntry, &entry)?;
+            if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS {
+                // each entry is complete within one batch, and batches reach the disk in order
+                self.kv.batch(std::mem::take(&mut ops))?;
+            }
+            parts::put_new(&mut ops, &entry_key(entry.index()), &bytes)?;
+        }
         self.kv.batch(ops)
     }
 
@@ -241,15 +295,15 @@ impl RaftLogReader<TypeConfig> for Log {
             Bound::Excluded(to) => *to,
             Bound::Unbounded => u64::MAX,
         };
-        self.entries(from, to, usize::MAX)
+        self.run(move |log| log.entries(from, to, usize::MAX)).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.entries(start, end, READ_BYTES_MAX)
+        self.run(move |log| log.entries(start, end, READ_BYTES_MAX)).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        self.read(EnvelopeKind::Vote, VOTE_KEY)
+        self.run(|log| log.read(EnvelopeKind::Vote, VOTE_KEY)).await
     }
 }
 
@@ -257,17 +311,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let purged: Option<LogId> = self.read(EnvelopeKind::LogId, PURGED_KEY)?;
-        let last = match self.kv.last(&[ENTRIES], &[ENTRIES_END])? {
-            Some((key, _)) => {
-                // the key ends with the part number
-                let entry = key.get(..ENTRY_KEY_BYTES).unwrap_or_default();
-                let entry: Option<Entry> = self.read(EnvelopeKind::LogEntry, entry)?;
-                entry.map(|entry| entry.log_id())
-            }
-            None => purged,
-        };
-        Ok(LogState { last_purged_log_id: purged, last_log_id: last.max(purged) })
+        self.run(Self::state).await
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -275,17 +319,18 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::Vote, VOTE_KEY, vote)?;
+        let vote = *vote;
+        self.run(move |log| log.write(EnvelopeKind::Vote, VOTE_KEY, &vote)).await?;
         self.flusher.flushed().await
     }
 
     /// Does not flush, because losing this value only makes the next start slower.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::LogId, COMMITTED_KEY, &committed)
+        self.submit(move |log| log.write(EnvelopeKind::LogId, COMMITTED_KEY, &committed))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?.flatten())
+        Ok(self.run(|log| log.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)).await?.flatten())
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -293,32 +338,31 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut ops = Vec::new();
-        for entry in entries {
-            let bytes = encode(EnvelopeKind::LogEntry, &entry)?;
-            if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS {
-                // each entry is complete within one batch, and batches reach the disk in order
-                self.kv.batch(std::mem::take(&mut ops))?;
+        let entries = Vec::from_iter(entries);
+        self.submit(move |log| {
+            if let Err(error) = log.write_entries(entries) {
+                callback.io_completed(Err(io::Error::new(error.kind(), error.to_string())));
+                return Err(error);
             }
-            parts::put_new(&mut ops, &entry_key(entry.index()), &bytes)?;
-        }
-        self.kv.batch(ops)?;
-        if mutants::is_active(Mutant::AckBeforeFlush) {
-            callback.io_completed(Ok(()));
-            return Ok(());
-        }
-        self.flusher.then(move |result| callback.io_completed(result))
+            if mutants::is_active(Mutant::AckBeforeFlush) {
+                callback.io_completed(Ok(()));
+                return Ok(());
+            }
+            log.flusher.then(move |result| callback.io_completed(result))
+        })
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        self.remove_from(from)?;
+        self.run(move |log| log.remove_from(from)).await?;
         self.flusher.flushed().await
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::LogId, PURGED_KEY, &id)?;
-        self.remove_before(id.index + 1)
+        self.submit(move |log| {
+            log.write(EnvelopeKind::LogId, PURGED_KEY, &id)?;
+            log.remove_before(id.index + 1)
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
 use ampora_raft::consensus::{EffectSink, StateMachine};
@@ -25,7 +26,7 @@ fn open(kv: Arc<dyn Kv>) -> io::Result<(Log, StateMachine)> {
     let flusher = Flusher::start(kv.clone(), untimed())?;
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))?;
     let machine = StateMachine::load(rows, Arc::new(IgnoreEffects), 0)?;
-    Ok((Log::new(kv, flusher), machine))
+    Ok((Log::new(kv, flusher).with_thread(Duration::MAX, || {})?, machine))
 }
 
 struct OnSled;

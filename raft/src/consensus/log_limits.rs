@@ -1,7 +1,7 @@
 //! Limits the size of the log.
 //!
-//! The log keeps the entries that slightly lagging peers still need. It is purged in small steps, because consensus
-//! waits for each step.
+//! The log keeps the entries that slightly lagging peers still need. It is purged in small steps, because appends
+//! wait for each step.
 
 use std::collections::VecDeque;
 

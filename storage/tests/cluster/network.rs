@@ -146,7 +146,7 @@ impl Cluster {
         config.begin = mode;
         config.liveness_ttl = LIVENESS_TTL;
         config.network = Arc::new(NodeNetwork { cluster: self.clone(), node: id });
-        let log = Log::new(kv, flusher);
+        let log = Log::new(kv, flusher).with_thread(Duration::MAX, || {}).unwrap();
         let started = Consensus::start(config, log, rows, hooks.clone(), hooks.clone(), hooks.clone());
         let consensus = started.await.unwrap();
         let mut tasks = JoinSet::new();
