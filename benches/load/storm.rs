@@ -36,7 +36,7 @@ const COUNTERS: [(&str, &str); 8] = [
     ("overload", "ampora_opamp_frames_rejected_total{reason=\"overload\"}"),
     ("malformed", "ampora_opamp_frames_rejected_total{reason=\"malformed\"}"),
     ("oversize", "ampora_opamp_frames_rejected_total{reason=\"oversize\"}"),
-    ("slow_readers", "ampora_opamp_slow_readers_total"),
+    ("slow_readers", "ampora_opamp_sockets_closed_total{reason=\"slow_reader\"}"),
     ("accept_errors", "ampora_opamp_accept_errors_total"),
 ];
 

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::net::limits::Consumer;
+use ampora_base::telemetry::names;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Principal;
 use ampora_time::BootTime;
@@ -112,9 +113,11 @@ impl AuthFailure {
 }
 
 /// The reason why a WebSocket closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum CloseReason {
     /// The client sent a Close frame.
+    #[strum(serialize = "client")]
     ByPeer,
     /// The connection was lost without a Close frame: end of stream, reset, or a failed read or write.
     Lost,
@@ -125,9 +128,17 @@ pub enum CloseReason {
     /// The client broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
     Violation,
     /// The handler requested the close with [`Push::Close`].
+    #[strum(serialize = "revoked")]
     ByUs,
     /// This node is draining; the client was sent close code 1001.
     Draining,
+}
+
+impl CloseReason {
+    /// Returns the counter of the sockets that have closed for this reason.
+    pub(crate) fn counter(self) -> metrics::Counter {
+        metrics::counter!(names::SOCKETS_CLOSED, "reason" => <&str>::from(self))
+    }
 }
 
 /// A server-initiated action on a socket. This is more general than the instruction that operators call a push.

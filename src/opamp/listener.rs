@@ -18,11 +18,12 @@ use ampora_base::telemetry::refusals::log_refusal;
 use ampora_time::Clock;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use strum::VariantArray;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{Admission, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::{AgentHandler, Certified, ClientInfo};
+use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason};
 use super::issuance;
 use super::limits::{
     DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
@@ -292,6 +293,9 @@ pub fn serve<A: AgentHandler>(
     tasks: &Tasks,
 ) {
     let shared = Arc::new(OpampListener::new(handler, acceptor, config, tasks));
+    for reason in CloseReason::VARIANTS {
+        reason.counter().increment(0);
+    }
     if let Some(limit_bytes) = config.node.memory_limit_bytes {
         let shared = shared.clone();
         memory::watch(limit_bytes, tasks, move |is_low| {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::net::UpgradableStream;
 use ampora_base::telemetry::frames::{RejectReason, count_rejected};
-use ampora_base::telemetry::names;
 use ampora_time::{BootTime, Clock};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -174,6 +173,7 @@ where
 
     /// Notifies the handler immediately, then shuts the connection down gracefully.
     async fn finish(self: Box<Self>, reason: CloseReason) {
+        reason.counter().increment(1);
         self.handler.on_closed(reason).await;
         let mut reader = self.stream.reader;
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
@@ -204,7 +204,7 @@ where
         };
         match written {
             Ok(written) => written.map_err(|_| CloseReason::Lost),
-            Err(_) => Err(count_slow_reader()),
+            Err(_) => Err(CloseReason::SlowReader),
         }
     }
 
@@ -311,7 +311,7 @@ where
         }
         let total_timeout = self.write_timeout + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
         let writing = tokio::time::timeout(total_timeout, self.write_fragments(&bytes));
-        Box::pin(writing).await.map_err(|_| count_slow_reader())?
+        Box::pin(writing).await.map_err(|_| CloseReason::SlowReader)?
     }
 
     /// Writes a message in fragments, each of which must be accepted within the write timeout. The last fragment is
@@ -370,11 +370,6 @@ where
         self.close(code, text).await;
         CloseReason::Violation
     }
-}
-
-fn count_slow_reader() -> CloseReason {
-    metrics::counter!(names::SLOW_READERS).increment(1);
-    CloseReason::SlowReader
 }
 
 #[cfg(test)]

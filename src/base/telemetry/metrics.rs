@@ -63,7 +63,6 @@ impl Metrics {
         rollouts::register();
         history::register();
         for name in [
-            names::SLOW_READERS,
             names::BACKUP_FAILURES,
             names::ACCEPT_ERRORS,
             names::ISSUER_FAILURES,
@@ -146,7 +145,7 @@ fn describe_opamp() {
         "Time from the acceptance of a dispatch to its sending"
     );
     describe_gauge!(names::REPORT_LAG, Unit::Seconds, "Delay of the oldest report that waits to be written to the log");
-    describe_counter!(names::SLOW_READERS, "Connections closed because the agent stopped reading");
+    describe_counter!(names::SOCKETS_CLOSED, "WebSockets of agents that have closed, by reason");
     describe_counter!(names::ACCEPT_ERRORS, "Failures to accept an agent connection");
     describe_counter!(names::OFFERS_DISCARDED, "Offers that were left out of a message, by reason");
     describe_counter!(names::OWNERSHIP_ACQUIRES, "Claims of session ownership, by outcome");

@@ -6,8 +6,8 @@
 pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";
 /// Counter, `reason` (`rate`, `disk`): bodies of reports that were not kept.
 pub const BODIES_DROPPED: &str = "ampora_reported_bodies_dropped_total";
-/// Counter: connections closed because the agent stopped reading.
-pub const SLOW_READERS: &str = "ampora_opamp_slow_readers_total";
+/// Counter, `reason`: WebSocket connections of agents that have closed.
+pub const SOCKETS_CLOSED: &str = "ampora_opamp_sockets_closed_total";
 /// Counter: failures of `accept`, such as no free file descriptor.
 pub const ACCEPT_ERRORS: &str = "ampora_opamp_accept_errors_total";
 

@@ -177,5 +177,6 @@ fn c_028_client_that_stops_reading_is_disconnected() {
     });
     let growth = server.peak_memory().saturating_sub(before);
     assert!(growth < 32 * 1024 * 1024, "{growth} bytes for one slow peer");
+    assert!(server.metric("ampora_opamp_sockets_closed_total{reason=\"slow_reader\"}") > 0.0);
     drop(ws);
 }
