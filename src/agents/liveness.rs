@@ -287,10 +287,8 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
     }
     let epoch = liveness.epoch();
     let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_time());
-    let renewal = server.renewals.renew(epoch);
-    let timeout = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
-    match tokio::time::timeout(timeout, renewal).await {
-        Ok(Ok(true)) => {
+    match renew(server, epoch).await {
+        Some(true) => {
             // A leader with a different configuration may grant a shorter TTL.
             let view = server.consensus.view();
             let granted = view.fleet.liveness(server.proposer.node);
@@ -299,13 +297,16 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
             liveness.record_renewal(renewal_start, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
             LeaseCheck::Current
         }
-        Ok(Ok(false)) => LeaseCheck::Fenced,
-        Ok(Err(error)) => {
-            tracing::debug!(%error, "cannot renew the liveness lease");
-            LeaseCheck::Current
-        }
-        Err(_elapsed) => LeaseCheck::Current,
+        Some(false) => LeaseCheck::Fenced,
+        None => LeaseCheck::Current,
     }
+}
+
+/// Tries once to renew the lease. Returns whether the epoch goes on, or `None` if the leader gave no answer.
+async fn renew(server: &AgentServer, epoch: Epoch) -> Option<bool> {
+    let timeout = (server.liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
+    let answer = tokio::time::timeout(timeout, server.renewals.renew(epoch)).await.ok()?;
+    answer.inspect_err(|error| tracing::debug!(%error, "cannot renew the liveness lease")).ok()
 }
 
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
@@ -333,10 +334,9 @@ async fn start_new_epoch(server: &Arc<AgentServer>, main: &Handle) {
 
 /// Keeps the cluster from ending an epoch in which this node may not act yet. Never returns.
 async fn keep_alive(server: &AgentServer, epoch: Epoch) {
-    let pause = server.liveness.ttl / RENEWALS_PER_TTL;
     loop {
-        tokio::time::sleep(pause).await;
-        drop(tokio::time::timeout(pause.max(RENEWAL_TIMEOUT_MIN), server.renewals.renew(epoch)).await);
+        tokio::time::sleep(server.liveness.ttl / RENEWALS_PER_TTL).await;
+        renew(server, epoch).await;
     }
 }
 

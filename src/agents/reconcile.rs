@@ -65,24 +65,32 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             let mut is_scan_due = apply(&server, server.changes.next_desired().await).await;
             while is_scan_due {
                 is_scan_due = scan(&server, &mut backlog).await;
-                // Frequent changes must leave time for the backlog.
-                let mut until_scan = pause_after_scan(Duration::ZERO, server.registry.count());
-                while (!is_scan_due || !until_scan.is_zero())
-                    && let Some(turn) = backlog.next_turn()
-                {
-                    turn.iter().for_each(|uid| reconcile(&server, *uid));
-                    let mut pause = Pause::new(turn.len(), server.batches.taken_ops());
-                    let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
-                    while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
-                        tokio::time::sleep(step).await;
-                        is_scan_due |= apply(&server, server.changes.take_desired()).await;
-                    }
-                    until_scan = until_scan.saturating_sub(pause.waited);
-                }
+                is_scan_due = work_off(&server, &mut backlog, is_scan_due).await;
             }
         }
     };
     stop.run_until_cancelled(work).await;
+}
+
+/// Starts the offers of the backlog until it is empty or must make way for a scan. Returns whether a scan is due.
+async fn work_off(server: &Arc<AgentServer>, backlog: &mut Backlog, mut is_scan_due: bool) -> bool {
+    // Frequent changes must leave time for the backlog.
+    let mut until_scan = pause_after_scan(Duration::ZERO, server.registry.count());
+    while (!is_scan_due || !until_scan.is_zero())
+        && let Some(turn) = backlog.next_turn()
+    {
+        for uid in &turn {
+            reconcile(server, *uid);
+        }
+        let mut pause = Pause::new(turn.len(), server.batches.taken_ops());
+        let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
+        while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
+            tokio::time::sleep(step).await;
+            is_scan_due |= apply(server, server.changes.take_desired()).await;
+        }
+        until_scan = until_scan.saturating_sub(pause.waited);
+    }
+    is_scan_due
 }
 
 /// Handles the changes of single agents. Returns `true` if all agents must be checked.
