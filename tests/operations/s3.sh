@@ -3,6 +3,7 @@
 set -euo pipefail
 
 ampora="$(realpath "${1:?usage: $0 AMPORA}")"
+rclone serve s3 --help >/dev/null
 dir="$(mktemp -d)"
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
 cd "$dir"
