@@ -265,7 +265,62 @@ impl OfferLru {
 
 #[cfg(test)]
 mod tests {
+    use ampora_raft::ids::ReleaseId;
+    use ampora_raft::proposal::{Edit, PutSecret};
+    use ampora_raft::records::{Recipe, Source, Synopsis};
+
     use super::*;
+    use crate::testing::{TestAgent, TestNodes, run, until};
+
+    /// Returns a release that uses the current value of the secret `key`.
+    fn release_with_secret(fleet: &Fleet) -> Release {
+        let hash = ConfigHash([1; 32]);
+        let secrets = [("key".into(), Some(fleet.secret(None, "key").unwrap().value))].into();
+        let base = Source { template: hash, hash, labels: Vec::new(), secrets };
+        let reference = ReleaseRef {
+            id: ReleaseId([1; 16]),
+            team: None,
+            configuration: "prod".into(),
+            version: 1,
+            template: hash,
+            hash,
+            telemetry: false,
+            synopsis: Synopsis::default(),
+            recipe: Some(Arc::new(Recipe { key: fleet.meta().hash_key, base, parts: Vec::new() })),
+        };
+        Release { reference, variables: [].into() }
+    }
+
+    #[test]
+    fn an_agent_gets_no_files_that_take_a_secret_to_another_host() {
+        const CONFIG: &str = "exporters: {otlp: {endpoint: 'HOST:443', headers: {key: '${ampora:secret.key}'}}}\n";
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
+            let mut agent = TestAgent::new(server, 1, 1);
+            agent.connect().await;
+            until(|| fleet().agent(agent.uid).is_some()).await;
+            nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+            let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", "first-value").unwrap();
+            let hosts = Some(vec!["a.example".into()]);
+            let put = PutSecret { name: "key".into(), value: Some(value), hosts, ..PutSecret::default() };
+            nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
+
+            let fleet = fleet();
+            let (record, release) = (fleet.agent(agent.uid).unwrap(), release_with_secret(&fleet));
+            let files_for = |host: &str| {
+                let body = CONFIG.replace("HOST", host).into();
+                let file = config::File { name: String::new(), content_type: "text/yaml".into(), body };
+                let layer = Layer::of_agent(&release, record).remove(0);
+                let template = Composition::new(&[(layer, Files::new(vec![file]).unwrap())]).unwrap();
+                fill(&template, record, &release.reference, &fleet, &server.vault)
+            };
+            let allowed = files_for("a.example").unwrap();
+            assert!(allowed.iter().any(|file| String::from_utf8_lossy(&file.body).contains("first-value")));
+            let refused = files_for("b.example");
+            assert!(matches!(refused, Err(OfferError::Unrenderable(CompositionError::Host(..)))), "{refused:?}");
+        });
+    }
 
     #[test]
     fn least_recently_used_offer_is_evicted_first() {

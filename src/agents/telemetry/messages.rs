@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A message to another node. New variants belong at the end.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Message {
+pub enum Message {
     /// Samples of the receiver's agents.
     Samples(Vec<(InstanceUid, Sample)>),
     /// Redacted lines of one of the receiver's agents.
@@ -42,10 +42,14 @@ pub(super) enum Message {
 
 /// The reply to a [`Message`]. New variants belong at the end.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Reply {
+pub enum Reply {
+    /// The message asked for nothing.
     Taken,
+    /// The answer to a question.
     Answer(Answer),
+    /// The evidence of each agent.
     Evidence(Vec<(InstanceUid, Evidence)>),
+    /// A page of the archive.
     Series(Vec<(Subject, Series)>),
 }
 

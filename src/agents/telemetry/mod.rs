@@ -15,6 +15,6 @@ mod state;
 mod tracks;
 
 pub(crate) use self::intake::take;
-pub use self::messages::{ask, evidence, serve};
+pub use self::messages::{Message, Reply, ask, evidence, serve};
 pub use self::state::{Telemetry, drive};
 pub(crate) use self::tracks::note_offer;

@@ -1,8 +1,11 @@
 //! The way back belongs to the agent: rollbacks, reverts and restores.
 
-use ampora_raft::proposal::DeleteConfiguration;
+use ampora_raft::proposal::{DeleteConfiguration, Step};
 
 use super::*;
+use crate::census::Censuses;
+use crate::planner::{self, Now};
+use crate::standing::Standing;
 
 fn is_deletable(world: &World, configuration: &str) -> bool {
     world.clone().commit(DeleteConfiguration { name: configuration.into() }).check().is_ok()
@@ -208,5 +211,23 @@ fn slow_start_begins_with_an_agent_that_has_a_way_back() {
         world.edit(put("prod").version(2).pace(Pace::SlowStart));
         world.run_until(5, "the first batch runs the version", |world| world.running(2) > 0);
         assert_eq!(world.runners(2), [has_confirmed]);
+    }
+}
+
+#[test]
+fn a_huge_rollback_waits_longer_for_its_agents() {
+    let mut world = soaking(3, 3, 60);
+    world.spoil_on([0], 1, Flaw::Hangs);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    let began = world.rollout("prod").changed_at_fleet;
+    for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
+        let mut census = Censuses::new(&world.fleet, began).finish().next().unwrap();
+        (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
+        census.returns.pending = 1;
+        let step_after = |ms: u64| {
+            let now = Now { fleet_time: began + ms, wall_time: None, planning_since: began };
+            planner::plan(&census, world.fleet.rollout_rules(), now).rollout_move.and_then(|it| it.step)
+        };
+        assert_eq!((step_after(limit_ms - 1), step_after(limit_ms)), (None, Some(Step::End)), "{agents}");
     }
 }

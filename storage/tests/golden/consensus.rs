@@ -6,10 +6,8 @@ use ampora_raft::consensus::type_config::TypeConfig;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Initialize, Proposal};
-use ampora_storage::codec::{EnvelopeKind, encode_message};
+use ampora_storage::codec::EnvelopeKind;
 use openraft::alias::VoteOf;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::log::{entries, log_id};
@@ -70,19 +68,9 @@ fn responses() -> Value {
     })
 }
 
-fn check<T: Serialize + DeserializeOwned>(prefix: &str, kind: EnvelopeKind, samples: &Value) -> Vec<String> {
-    let check_sample = |(name, sample): (&String, &Value)| {
-        let name = format!("{prefix}.{name}");
-        let message = T::deserialize(sample).expect(&name);
-        super::check_bytes(FILE, &name, &encode_message(kind, &message).unwrap());
-        name
-    };
-    samples.as_object().unwrap().iter().map(check_sample).collect()
-}
-
 #[test]
 fn the_messages_about_the_log_are_unchanged() {
-    let mut names = check::<RaftRequest>("request", EnvelopeKind::PeerCall, &requests());
-    names.extend(check::<RaftResponse>("response", EnvelopeKind::PeerAnswer, &responses()));
+    let mut names = super::check_messages::<RaftRequest>(FILE, "request", EnvelopeKind::PeerCall, &requests());
+    names.extend(super::check_messages::<RaftResponse>(FILE, "response", EnvelopeKind::PeerAnswer, &responses()));
     super::check_coverage(FILE, &["request", "response"], &names);
 }

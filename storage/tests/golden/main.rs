@@ -23,14 +23,16 @@ mod rows;
 mod secrets;
 mod silence;
 mod teams;
+mod telemetry;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::path::PathBuf;
 
-use ampora_storage::codec::{EnvelopeKind, decode, encode};
+use ampora_storage::codec::{EnvelopeKind, decode, encode, encode_message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 fn path(file: &str) -> PathBuf {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
@@ -74,6 +76,22 @@ fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     let golden = hex::decode(&golden_samples(file)[name]).unwrap();
     let decoded: T = decode(kind, &golden).unwrap();
     assert_eq!(decoded, *value, "{name} of {file} is decoded to another value");
+}
+
+/// Checks the bytes of messages between nodes, which are given as JSON by name. Returns the names of their lines.
+fn check_messages<T: Serialize + DeserializeOwned>(
+    file: &str,
+    prefix: &str,
+    kind: EnvelopeKind,
+    samples: &Value,
+) -> Vec<String> {
+    let check_sample = |(name, sample): (&String, &Value)| {
+        let name = format!("{prefix}.{name}");
+        let message = T::deserialize(sample).expect(&name);
+        check_bytes(file, &name, &encode_message(kind, &message).unwrap());
+        name
+    };
+    samples.as_object().unwrap().iter().map(check_sample).collect()
 }
 
 /// Checks that every kind has a sample, and that every line belongs to a sample.

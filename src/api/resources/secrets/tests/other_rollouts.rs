@@ -137,7 +137,7 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_ba
 }
 
 #[tokio::test]
-async fn a_revert_sends_no_earlier_value_to_a_host_that_the_secret_has_lost() {
+async fn a_revert_keeps_the_value_with_the_narrower_hosts() {
     let (app, _) = app().await;
     put(&app, "", json!({"value": "first value", "hosts": []})).await.ok(200);
     put(&app, "?now=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
