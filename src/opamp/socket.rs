@@ -2,6 +2,7 @@
 //! and closes the socket.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -203,8 +204,10 @@ where
             }
         };
         match written {
-            Ok(written) => written.map_err(|_| CloseReason::Lost),
-            Err(_) => Err(CloseReason::SlowReader),
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) if error.kind() != ErrorKind::TimedOut => Err(CloseReason::Lost),
+            // The stream has a write timeout of its own, which usually expires first.
+            Ok(Err(_)) | Err(_) => Err(CloseReason::SlowReader),
         }
     }
 
