@@ -145,6 +145,11 @@ impl Track {
         }
     }
 
+    /// Returns the instant at which the process of the latest export began.
+    pub fn process_began(&self) -> Option<WallTime> {
+        self.latest.map(|latest| latest.began)
+    }
+
     /// Returns the instant from which the track is stale, unless another export arrives: three exports are missed.
     pub fn stale_at(&self) -> Option<WallTime> {
         self.latest.map(|latest| latest.arrived + overdue_ms(self.interval_ms))

@@ -44,9 +44,10 @@ impl Collector {
             (self.applied_offers, self.started, self.sent, self.failed) = (self.agent.offers.len(), now, 0, 0);
             self.agent.apply();
         } else if let Some(offer) = self.agent.offers.last() {
-            let mut files = offer.config.iter().flat_map(|files| files.config_map.values());
-            let fails = is_backend_down || files.any(|file| String::from_utf8_lossy(&file.body).contains("wrong"));
-            *(if fails { &mut self.failed } else { &mut self.sent }) += RECORDS;
+            let files = || offer.config.iter().flat_map(|files| files.config_map.values());
+            let says = |word| files().any(|file| String::from_utf8_lossy(&file.body).contains(word));
+            let counter = if is_backend_down || says("wrong") { &mut self.failed } else { &mut self.sent };
+            *counter += if says("elsewhere") { 0 } else { RECORDS };
             let counters = [
                 ("receiver_accepted_log_records", ["receiver", "otlp"], self.sent + self.failed),
                 ("exporter_sent_log_records", ["exporter", "otlp_http"], self.sent),
@@ -181,6 +182,27 @@ fn the_next_leader_gathers_the_evidence_of_a_soak_from_all_owners() {
     site.cut_off = 2;
     let rollout = site.work_until(&id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
     assert!(rollout.gate == Some(Gate::Data) && has_all_agents(&rollout), "{rollout:#?}");
+}
+
+/// Fleet time stands still during the outage, so the new processes seem to be older than their offer.
+#[test]
+fn a_moved_receiver_is_found_after_the_leader_that_owned_the_canaries_was_killed() {
+    let mut cluster = AMPORA.cluster_of_one(&[]);
+    cluster.keep_addresses(1);
+    let mut site = Site::start([&cluster[1]; 2]);
+    let moved = "receivers: {otlp: {protocols: {http: {endpoint: 'elsewhere:4318'}}}}\nexporters: {debug: {}}\n\
+                 service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
+    let id = site.roll_out(moved, None);
+    site.work_until(&id, "the canaries have confirmed", |rollout| rollout.counts.confirmed == 2);
+    cluster.kill(1);
+    std::thread::sleep(Duration::from_secs(2));
+    cluster.start_again(1);
+    for Collector { agent, .. } in &mut site.collectors {
+        agent.connect(cluster[1].opamp_addr);
+        agent.hello();
+    }
+    let rollout = site.work_until(&id, "a decision", |rollout| rollout.gate.is_some() || rollout.stage != Some(0));
+    assert_eq!((&rollout.gate, rollout.stage), (&Some(Gate::Data), Some(0)), "{rollout:#?}");
 }
 
 mod nightly {

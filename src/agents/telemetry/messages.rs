@@ -34,8 +34,8 @@ pub enum Message {
     Digest(Arc<Digest>),
     /// Asks for [`Reply::Answer`].
     Question(Question),
-    /// Asks for the [`Reply::Evidence`] of agents, each with the milliseconds since its offer.
-    Evidence(Vec<(InstanceUid, u64)>),
+    /// Asks for the [`Reply::Evidence`] of agents, each with the fleet time of its offer.
+    Evidence(Vec<(InstanceUid, FleetTime)>),
     /// Asks for the [`Reply::Series`] after this one.
     Series(Option<Subject>),
 }
@@ -81,7 +81,7 @@ async fn handle(server: &Arc<AgentServer>, from: NodeId, message: Message) -> Op
         Message::Digest(digest) => telemetry.digests.insert(from, digest, server.clock.boot_time()),
         Message::Question(question) => return answer(server, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {
-            let of = |(uid, age_ms)| (uid, tracks::evidence(server, uid, age_ms));
+            let of = |(uid, since)| (uid, tracks::evidence(server, uid, since));
             return Some(Reply::Evidence(agents.into_iter().map(of).collect()));
         }
         Message::Series(after) => return Some(Reply::Series(archive::page(server, after.as_ref()))),
@@ -120,11 +120,9 @@ pub async fn evidence(
     server: &Arc<AgentServer>,
     agents: &[(InstanceUid, FleetTime)],
 ) -> BTreeMap<InstanceUid, Evidence> {
-    let (fleet_time, now) = (server.consensus.fleet_time(), server.clock.wall_time());
-    let ages = agents.iter().map(|(uid, offered_at)| (*uid, fleet_time.ms_since(*offered_at)));
-    let unknown = |(uid, age_ms): (_, u64)| (uid, Evidence::none(now, now - age_ms.max(1), now));
-    let mut found: BTreeMap<_, _> = ages.clone().map(unknown).collect();
-    let owners = intake::by_owner(server, ages).into_iter();
+    let now = server.clock.wall_time();
+    let mut found: BTreeMap<_, _> = agents.iter().map(|(uid, _)| (*uid, Evidence::none(now, now, now))).collect();
+    let owners = intake::by_owner(server, agents.iter().copied()).into_iter();
     let calls = owners.filter_map(|(node, agents)| Some(call(server, node?, Message::Evidence(agents))));
     for reply in join_all(calls).await {
         if let Some(Reply::Evidence(evidence)) = reply {

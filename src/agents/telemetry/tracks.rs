@@ -13,7 +13,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Offer, Session};
 use ampora_rest::flow::SilenceCause;
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 use parking_lot::Mutex;
 
 use super::{intake, outlets};
@@ -31,7 +31,7 @@ const OFFER_LAG_MS: u64 = 60_000;
 /// The time after an offer within which the last export of the old process arrives.
 const SHUTDOWN_MS: u64 = 15_000;
 
-/// The error that times may have because they were taken a little late, or converted from fleet time.
+/// The error that times may have because they were taken a little late.
 const CLOCK_SLACK_MS: u64 = 250;
 
 /// The tracks by agent.
@@ -53,7 +53,7 @@ struct Watched {
     /// Whether the agent was asked before the track began, and so may have exported unseen.
     was_asked_before: bool,
     /// The time of this node's last offer.
-    offered_at: Option<WallTime>,
+    offered_at: Option<(WallTime, FleetTime)>,
     /// The arrival of the last export.
     heard_at: Option<WallTime>,
     losing_since: Option<WallTime>,
@@ -67,6 +67,8 @@ struct Watched {
 struct Process {
     start: WallTime,
     offer: Option<Offer>,
+    /// Whether the agent had answered that offer. Until it does, the process may be the one before.
+    is_answered: bool,
     outlets: Arc<Outlets>,
 }
 
@@ -100,12 +102,19 @@ impl Tracks {
 
 impl Watched {
     fn asked_at(&self) -> WallTime {
-        self.offered_at.unwrap_or(self.since)
+        self.offered_at.map_or(self.since, |(at, _)| at)
     }
 
     /// Tells the track whether the process of the latest export runs a proven release.
     fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
         self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
+    }
+
+    /// Returns the start of the current process, if it runs a release that the agent was offered at `since` or later.
+    fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
+        let process = self.process.as_ref().filter(|process| process.is_answered)?;
+        let runs_it = agent.trial()?.offered_at >= since && process.offer == fleet.given_offer(agent);
+        self.track.process_began().filter(|_| runs_it)
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -159,8 +168,9 @@ pub(crate) fn note_offer(server: &AgentServer, uid: InstanceUid, offers_telemetr
     let (tracks, at) = (&server.telemetry.tracks, server.clock.wall_time() - CLOCK_SLACK_MS);
     let is_first = offers_telemetry && !is_asked(&server.consensus.view().fleet, uid);
     if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
+        let fleet_time = server.consensus.fleet_time();
         tracks.update(uid, at, |watched| {
-            watched.offered_at = Some(at);
+            watched.offered_at = Some((at, fleet_time));
             watched.was_asked_before &= !is_first;
         });
     }
@@ -192,7 +202,9 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
         let outlets = outlets::load(server, &fleet, record).await;
-        let process = Process { start: sample.start, offer: fleet.given_offer(record), outlets };
+        let offer = fleet.given_offer(record);
+        let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
+        let process = Process { start: sample.start, offer, is_answered, outlets };
         let counts = server.telemetry.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
@@ -277,10 +289,10 @@ pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Opt
     })
 }
 
-/// Returns the evidence of an agent whose offer the fleet recorded `age_ms` ago.
-pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> Evidence {
+/// Returns the evidence of an agent whose past ends with an offer that the fleet recorded at `since`.
+pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, since: FleetTime) -> Evidence {
     let now = server.clock.wall_time();
-    let recorded = now - age_ms;
+    let recorded = now - server.consensus.fleet_time().ms_since(since);
     // The gate waits for the first export of an agent that may have reported before, and for no other.
     let unheard = |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), recorded, now);
     let fleet = server.consensus.view().fleet.clone();
@@ -288,13 +300,14 @@ pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, age_ms: u64) -> E
         if watched.heard_at.is_none() {
             return unheard(watched.was_asked_before.then_some(watched.since));
         }
-        if let Some(agent) = fleet.agent_record(uid) {
+        let restarted = fleet.agent_record(uid).and_then(|agent| {
             watched.follow(&fleet, agent);
-        }
-        // The collector may have restarted before the fleet recorded the offer, so the time of sending counts.
-        let sent =
-            watched.offered_at.filter(|sent| (recorded - OFFER_LAG_MS..recorded + CLOCK_SLACK_MS).contains(sent));
-        watched.track.evidence(sent.unwrap_or(recorded), now)
+            watched.restarted_at(&fleet, agent, since)
+        });
+        // `recorded` is too late by every period without a leader, in which fleet time stood still. The process that
+        // runs the new release must not be taken for the past, so any earlier sign of the offer counts.
+        let sent = watched.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
+        watched.track.evidence(sent.into_iter().chain(restarted).fold(recorded, WallTime::min), now)
     });
     known.unwrap_or_else(|| unheard(is_asked(&fleet, uid).then_some(now)))
 }
@@ -315,7 +328,10 @@ mod tests {
             note_offer(server, arrived, false);
             note_offer(server, first_asked, true);
             let verdict_of = |uid| {
-                let canary = Canary { evidence: evidence(server, uid, 5_000), confirmed_ms_ago: Some(0) };
+                let canary = Canary {
+                    evidence: evidence(server, uid, server.consensus.fleet_time()),
+                    confirmed_ms_ago: Some(0),
+                };
                 verdict(&[canary], &[], &Change::default()).verdict
             };
             assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NoTelemetry]);

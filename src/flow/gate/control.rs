@@ -30,6 +30,11 @@ impl<'a> Control<'a> {
         self.0.iter().filter(|evidence| evidence.is_fresh())
     }
 
+    /// Returns whether no agent reports, but an owner may still hear from one.
+    pub(super) fn is_awaited(self) -> bool {
+        self.reporting().next().is_none() && self.0.iter().any(Evidence::is_awaited)
+    }
+
     /// Returns whether something holds for more than half of the agents.
     pub(super) fn mostly(self, holds: impl Fn(&Evidence) -> bool) -> bool {
         self.0.iter().filter(|agent| holds(agent)).count() * 2 > self.0.len()

@@ -125,7 +125,7 @@ impl Past {
             signal: component.signal,
             id: Arc::clone(&component.id),
             items: component.passed + if component.kind == Kind::Exporter { component.dropped } else { 0 },
-            active: component.activity & RECENT != 0 || (process.seen == 0 && component.passed > 0),
+            active: component.activity & RECENT != 0 || (process.intervals() < 2 && component.passed > 0),
             steady: is_steady(component, process.seen),
         });
         let suffered = PerSignal::from_fn(|signal| {

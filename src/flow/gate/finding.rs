@@ -41,7 +41,7 @@ pub(super) struct Case<'a> {
     pub(super) intervals: usize,
     /// The share of [`Past::share`] among the agents on the old release, for an agent without a past.
     pub(super) usual_share: Option<f64>,
-    /// The past of the agents on the old release, if the owners know the past of no canary well.
+    /// The past of the agents on the old release, for an agent whose own past is not known well.
     pub(super) usual_past: Option<&'a Past>,
     /// The share of items that the change is declared to keep.
     pub(super) kept: f64,

@@ -54,8 +54,7 @@ pub struct Change {
 pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let control = Control(old);
     let usual_shares = PerSignal::from_fn(|signal| control.usual_share(signal));
-    let is_past_lost = new.iter().all(|canary| canary.evidence.past.as_ref().is_none_or(|past| past.is_brief));
-    let usual_past = if is_past_lost { control.usual_past() } else { None };
+    let usual_past = control.usual_past();
     let votes: Vec<Vote> =
         new.iter().map(|canary| Vote::of(canary, change, control, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };
@@ -99,12 +98,15 @@ impl Vote {
         usual_past: Option<&Past>,
     ) -> Self {
         let Canary { evidence, confirmed_ms_ago } = canary;
-        let intervals = canary.intervals();
+        let (intervals, usual_past) = (canary.intervals(), usual_past.filter(|_| canary.lacks_past()));
         if intervals > 0 && evidence.is_fresh() {
             return Self::Judged(Box::new(PerSignal::from_fn(|signal| {
                 let kept = f64::from(100u8.saturating_sub(change.expected_drop[signal])) / 100.0;
                 let (usual_share, touched) = (usual_shares[signal], change.touches[signal]);
-                Case { evidence, signal, intervals, usual_share, usual_past, kept, touched }.finding()
+                let finding = Case { evidence, signal, intervals, usual_share, usual_past, kept, touched }.finding();
+                // Without a past, only the old release can show whether the signal should have traffic.
+                let is_open = finding == Finding::Quiet && touched && canary.lacks_past() && control.is_awaited();
+                if is_open { Finding::Waiting } else { finding }
             })));
         }
         let is_overdue =
@@ -137,6 +139,10 @@ impl Vote {
 }
 
 impl Canary {
+    fn lacks_past(&self) -> bool {
+        self.evidence.past.as_ref().is_none_or(|past| past.is_brief)
+    }
+
     /// Returns the number of latest intervals in which the agent ran the new release.
     fn intervals(&self) -> usize {
         let Evidence { process, restarted, age_ms, .. } = &self.evidence;

@@ -79,8 +79,10 @@ pub(super) struct Rollout {
     pub(super) change: Change,
     /// The state of the last exporter's backend for all agents, for some time.
     pub(super) outage: (Range<u64>, Backend),
-    /// At this time, every second agent moves to an owner that knows nothing about it.
+    /// At this time, some agents move to an owner that knows nothing about them.
     pub(super) node_killed: Option<u64>,
+    /// Bit `n` is set if agent `n` is one of them.
+    pub(super) moving: u16,
     /// The time in which no export reaches an owner.
     pub(super) exports_dropped: Range<u64>,
 }
@@ -97,6 +99,7 @@ impl Default for Rollout {
             change: Change::default(),
             outage: (0..0, Backend::Up),
             node_killed: None,
+            moving: 0x5555,
             exports_dropped: 0..0,
         }
     }
@@ -177,7 +180,7 @@ impl<'a> Agent<'a> {
     }
 
     fn tick(&mut self, now: u64, rng: &mut SmallRng) {
-        if self.rollout.node_killed == Some(now) && self.number.is_multiple_of(2) {
+        if self.rollout.node_killed == Some(now) && self.rollout.moving >> self.number & 1 == 1 {
             self.track = Track::new(second(now));
         }
         if now <= self.start {

@@ -7,7 +7,7 @@ use super::{
     *,
 };
 use crate::{
-    Track,
+    Sample, Track,
     testing::{encoded_bytes, healthy, real, second},
 };
 
@@ -149,13 +149,25 @@ fn agents_that_stop_reporting_pause_unless_telemetry_is_switched_off() {
 
 #[test]
 fn a_killed_node_does_not_let_a_fault_pass() {
-    for name in ["401", "filter"] {
-        for (canaries, killed) in [(1, 30), (2, 30), (2, 100), (2, 150)] {
-            let rollout = Rollout { canaries, node_killed: Some(OFFER + killed), ..fault(name) };
-            let verdict = outcome(&rollout).0;
-            assert!([Verdict::Losing, Verdict::Suspect].contains(&verdict), "{name} at {killed}: {verdict:?}");
+    let mut passed = Vec::new();
+    // A backlog counts only under traffic that the agent's own past shows to be steady.
+    for (name, faulty) in faults().into_iter().filter(|(name, _)| !name.contains("half")) {
+        for (moving, killed) in
+            (1..16).flat_map(|moving| (OFFER - 190..OFFER + 200).step_by(50).map(move |at| (moving, at)))
+        {
+            for canaries in 1..=3 {
+                let (node_killed, exports_dropped) = (Some(killed), killed..killed + 10);
+                let rollout = Rollout { canaries, moving, node_killed, exports_dropped, ..faulty.clone() };
+                let (at, Judgment { verdict, .. }) = rollout.decision(killed + u64::from(moving));
+                if ![Verdict::Losing, Verdict::Suspect].contains(&verdict) {
+                    passed.push(format!(
+                        "{name}: {canaries} canaries, {moving:04b} move at {killed}: {verdict:?} at {at}"
+                    ));
+                }
+            }
         }
     }
+    assert!(passed.is_empty(), "{passed:#?}");
 }
 
 #[test]
@@ -184,6 +196,33 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
         }
         assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), (Verdict::NoTelemetry, false));
     }
+}
+
+/// Returns a canary that is offered the release at second 1000, and whose owner has had it since second 950.
+fn moved_canary(samples: &[Sample], now: u64) -> Canary {
+    let mut track = Track::new(second(950));
+    samples.iter().for_each(|sample| drop(track.record(sample, sample.at)));
+    Canary { evidence: track.evidence(second(1000), second(now)), confirmed_ms_ago: Some((now - 1005) * 1000) }
+}
+
+#[test]
+fn an_empty_moment_before_the_shutdown_does_not_make_a_moved_canary_idle() {
+    let canary = moved_canary(&[healthy(0, 999, 9_000), healthy(0, 1001, 9_000)], 1010);
+    assert_eq!(verdict(&[canary], &[], &Change::default()).verdict, Verdict::Pending);
+}
+
+#[test]
+fn the_silence_of_a_canary_without_a_past_is_judged_by_the_old_version_once_its_owner_answers() {
+    let silent = moved_canary(&[1061, 1121, 1181].map(|at| healthy(1001, at, 0)), 1190);
+    let (change, now) = (fault("moved").change, second(1190));
+    let unanswered = [Evidence::none(now, now, now)];
+    assert_eq!(verdict(std::slice::from_ref(&silent), &unanswered, &change).verdict, Verdict::Pending);
+
+    let mut track = Track::new(second(0));
+    (60..1190).step_by(60).for_each(|at| drop(track.record(&healthy(0, at, at * 10), second(at))));
+    let old = track.evidence(second(1000), now);
+    let with_past = Canary { evidence: old.clone(), confirmed_ms_ago: None };
+    assert_eq!(verdict(&[silent.clone(), silent, with_past], &[old], &change).verdict, Verdict::Losing);
 }
 
 #[test]
