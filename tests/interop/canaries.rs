@@ -13,10 +13,6 @@ fn start_three(testbed: &Testbed) -> ([Supervisor; 3], String) {
     let supervisors = ["a", "b", "c"].map(start);
     let agents = testbed.node.until_agents("three agents", |agents| agents.len() == 3);
     let uids = Vec::from_iter(agents.iter().map(|agent| agent.instance_uid.to_string()));
-    // A supervisor that is still starting may overwrite an offer with its initial configuration.
-    for uid in &uids {
-        testbed.wait_effective(uid, "opamp");
-    }
     let (_, hash) = testbed.node.create_version("edge", &pipeline("first"));
     testbed.assign();
     for uid in &uids {

@@ -20,10 +20,7 @@ fn desired_version(agent: &Agent) -> Option<u32> {
 /// Starts a supervisor that has no version to return to.
 fn start_unconfigured(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
     let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.opamp, transport);
-    let uid = testbed.wait_for_uid();
-    // A supervisor that is still starting may overwrite an offer with its initial configuration.
-    testbed.wait_effective(&uid, "opamp");
-    (supervisor, uid)
+    (supervisor, testbed.wait_for_uid())
 }
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.

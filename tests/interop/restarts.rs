@@ -1,10 +1,15 @@
 //! Tests that an agent's state survives a restart of the server or of its supervisor.
 
+use std::io::Write;
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, thread};
+
 use ampora_rest::agents::{Agent, AgentState, ConfigCondition};
 use ampora_test_kit::{Node, TIMEOUT};
 use serde_json::{Value, json};
 
-use super::clients::{Supervisor, Transport};
+use super::clients::{Settings, Supervisor, Transport};
 use super::configurations::start_configured;
 use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 
@@ -102,4 +107,28 @@ fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
     let after = testbed.wait_applied(&uid, TIMEOUT);
     assert_eq!(stable_fields_after_restart(after), stable_fields_after_restart(before));
     assert_eq!(supervisor.offers(), 1);
+}
+
+/// A named pipe stands for a slow disk: the supervisor is connected while it still reads its local file.
+#[test]
+fn a_supervisor_that_starts_slowly_runs_what_it_confirms() {
+    let testbed = Testbed::new(&[]);
+    let dir = testbed.client_dir("agent");
+    let local = dir.join("local.yaml");
+    assert!(Command::new("mkfifo").arg(&local).status().unwrap().success());
+    let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
+    settings.agent.push("config_files: [local.yaml]".into());
+    let supervisor = Supervisor::with(&dir, &settings);
+    let uid = testbed.wait_for_uid();
+    let mut pipe = fs::File::create(&local).unwrap();
+    fs::remove_file(&local).unwrap();
+    fs::write(&local, "{}").unwrap();
+
+    testbed.deploy(&pipeline("first"));
+    // An offer that comes too early has this long to arrive.
+    thread::sleep(Duration::from_secs(1));
+    pipe.write_all(b"{}").unwrap();
+    drop(pipe);
+    testbed.wait_applied(&uid, TIMEOUT);
+    assert!(supervisor.collector_file().contains("first"), "{}", supervisor.collector_file());
 }

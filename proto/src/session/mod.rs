@@ -19,8 +19,11 @@ mod outgoing;
 mod queue;
 mod report;
 mod sequence;
+mod startup;
 mod stored;
 mod telemetry;
+
+use std::num::NonZeroU64;
 
 use ampora_time::BootTime;
 use bytes::Bytes;
@@ -34,6 +37,8 @@ pub use queue::{
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
 use sequence::{SequenceStep, SequenceTracker};
+pub use startup::STARTUP_WAIT_MS;
+use startup::Startup;
 pub use stored::StoredState;
 use telemetry::TelemetryState;
 pub use telemetry::{OwnTelemetry, TelemetryChange};
@@ -90,7 +95,7 @@ pub struct Session {
     /// A request for the full state is waiting to be returned by `next_unsolicited`.
     full_state_due: bool,
     /// Identifies the component list that was requested on this connection, by a digest of its hash (C-257).
-    requested_components: Option<u64>,
+    requested_components: Option<NonZeroU64>,
     /// Capabilities for custom messages that the agent announced. Most agents announce none.
     #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
     custom_capabilities: Option<Box<Vec<String>>>,
@@ -99,6 +104,7 @@ pub struct Session {
     #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
     health_error: Option<Box<String>>,
     sequence: SequenceTracker,
+    startup: Startup,
     offers: OfferState,
     telemetry: TelemetryState,
     /// Instructions that are queued or await their result. Most agents never have any.
@@ -122,6 +128,7 @@ impl Session {
             has_more_custom_capabilities: stored.has_more_custom_capabilities,
             health_error: stored.unhealthy.clone().map(Box::new),
             sequence: SequenceTracker::new(stored),
+            startup: Startup::default(),
             offers: OfferState::new(stored),
             telemetry: TelemetryState::new(stored.sent_telemetry),
             instructions: None,
@@ -180,6 +187,7 @@ impl Session {
             self.telemetry.messages_lost();
             None
         } else {
+            self.startup.observe(&message, context.now);
             self.offers.message_received();
             self.telemetry.message_received();
             self.apply_report(&mut message, context.now)
@@ -194,7 +202,7 @@ impl Session {
     /// Returns the next server-initiated message, over WebSocket only. Restart commands precede offers, and each
     /// command is sent in a message of its own (C-240).
     pub fn next_unsolicited(&mut self, now: BootTime) -> Option<Outgoing> {
-        if !self.can_initiate() {
+        if !self.can_initiate() || !self.startup.is_over(now) {
             return None;
         }
         let uid = Bytes::copy_from_slice(self.uid.as_bytes());
@@ -281,11 +289,12 @@ impl Session {
         let has_push = instructions.is_some_and(|queue| queue.has_pushes());
         let instruction_due_at = instructions.and_then(|queue| queue.next_deadline());
         let offer_due_at = if self.can_initiate() { self.offers.due_at(self.recipient(), has_push) } else { None };
-        instruction_due_at.into_iter().chain(offer_due_at).min()
+        instruction_due_at.into_iter().chain(self.startup.due_at().or(offer_due_at)).min()
     }
 
     /// Ends instructions whose deadline has passed.
     pub fn handle_timeout(&mut self, now: BootTime) -> Vec<SessionEvent> {
+        self.startup.handle_timeout(now);
         let mut events = Vec::new();
         if let Some(instructions) = &mut self.instructions {
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
@@ -337,7 +346,7 @@ impl Session {
             self.offers.connection_lost();
             self.telemetry.messages_lost();
             if let Some(instructions) = &mut self.instructions {
-                instructions.connection_lost();
+                instructions.connection_replaced();
             }
             self.drop_unassigned_pushes();
         }
@@ -355,12 +364,12 @@ impl Session {
         &mut self,
         uid: Bytes,
         repeated: bool,
-        components_digest: Option<u64>,
+        components_digest: Option<NonZeroU64>,
         context: &mut MessageContext<'_>,
         events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
         let now = context.now;
-        let may_instruct = self.is_owned && self.is_attached;
+        let may_instruct = self.is_owned && self.is_attached && self.startup.is_over(now);
         let reply_may_instruct = may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
         if reply_may_instruct && let Some(command) = self.next_restart(&uid, now) {
             self.reply_had_offer = false;

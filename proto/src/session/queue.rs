@@ -50,6 +50,8 @@ struct SentRestart {
     written: bool,
     /// The agent reported bad health after the command was written.
     unhealthy_seen: bool,
+    /// The agent reconnected before the old connection reported the result of the write.
+    overtaken: bool,
 }
 
 #[derive(Debug)]
@@ -164,7 +166,13 @@ impl InstructionQueue {
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
     pub(super) fn next_restart(&mut self, now: BootTime) -> Option<InstructionId> {
         let id = self.restarts.pop_front()?;
-        self.sent_restarts.push(SentRestart { id, since: now, written: false, unhealthy_seen: false });
+        self.sent_restarts.push(SentRestart {
+            id,
+            since: now,
+            written: false,
+            unhealthy_seen: false,
+            overtaken: false,
+        });
         Some(id)
     }
 
@@ -196,6 +204,14 @@ impl InstructionQueue {
             sent.written = true;
             sent.since = now;
         }
+        self.confirm_restarts(|sent| sent.written && sent.overtaken);
+    }
+
+    /// Handles a new connection. An agent can act on a restart before the old connection has reported the write, so
+    /// such a restart waits for that report.
+    pub(super) fn connection_replaced(&mut self) {
+        self.sent_restarts.iter_mut().for_each(|sent| sent.overtaken = !sent.written);
+        self.connection_lost();
     }
 
     /// Handles instructions that were being written when the connection closed. Pushes are queued again. Restarts and
@@ -204,10 +220,11 @@ impl InstructionQueue {
         let events = &mut self.events;
         events.extend(self.unwritten_messages.drain(..).map(SessionEvent::MessageLost));
         self.sent_restarts.retain(|sent| {
-            if !sent.written {
+            let is_lost = !sent.written && !sent.overtaken;
+            if is_lost {
                 events.push(SessionEvent::RestartUnconfirmed(sent.id));
             }
-            sent.written
+            !is_lost
         });
         let pushes = &mut self.pushes;
         self.sent_pushes.retain(|sent| {
@@ -298,7 +315,9 @@ impl InstructionQueue {
         let events = &mut self.events;
         self.sent_restarts.retain(|sent| {
             let is_expired = now >= sent.since + RESTART_CONFIRM_MS;
-            if is_expired {
+            if is_expired && sent.overtaken {
+                events.push(SessionEvent::RestartUnconfirmed(sent.id));
+            } else if is_expired {
                 events.push(SessionEvent::RestartTimedOut(sent.id));
             }
             !is_expired

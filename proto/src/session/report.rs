@@ -1,5 +1,7 @@
 //! Extracts what an agent reports in one message.
 
+use std::num::NonZeroU64;
+
 use ampora_time::BootTime;
 
 use super::queue::still_unhealthy;
@@ -101,7 +103,7 @@ impl Session {
         extract(message)
     }
 
-    /// Decides whether to request the agent's component list. If so, returns a 64-bit digest of the list's hash.
+    /// Decides whether to request the agent's component list. If so, returns a digest of the list's hash.
     ///
     /// The list is requested if the agent can report components but sent only their hash, unless the list is stored or
     /// was already requested on this connection.
@@ -109,12 +111,12 @@ impl Session {
         &self,
         message: &wire::AgentToServer,
         context: &MessageContext<'_>,
-    ) -> Option<u64> {
+    ) -> Option<NonZeroU64> {
         let components = message.available_components.as_ref()?;
         let has_only_hash = self.capabilities & agent::REPORTS_AVAILABLE_COMPONENTS != 0
             && components.components.is_empty()
             && !components.hash.is_empty();
-        let digest = crate::frame::digest(&components.hash);
+        let digest = NonZeroU64::MIN | crate::frame::digest(&components.hash);
         let is_unrequested = has_only_hash && self.requested_components != Some(digest);
         (is_unrequested && !(context.components_known)(&components.hash)).then_some(digest)
     }

@@ -21,7 +21,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         121,
         "MUST",
-        "The configuration is offered if the reported hash differs from its hash, and not otherwise.",
+        "The configuration is offered if the reported hash differs from its hash, but not to a starting supervisor.",
         c_121_reported_hash_is_compared
     ),
     row!(

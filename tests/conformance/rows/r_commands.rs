@@ -37,7 +37,7 @@ fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
     crate::deadline::until(state, || {
         let dispatch = server.get(path);
         let delivery = dispatch["deliveries"][0].clone();
-        (delivery["state"] == state).then_some(delivery)
+        (delivery["state"] == state).then_some(delivery).ok_or(dispatch)
     })
 }
 

@@ -51,7 +51,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts everything, and waits until the supervisors are ready for a configuration.
+    /// Starts everything, and waits until the supervisors are connected.
     pub(super) fn start(layout: Layout, settings: &[&str]) -> Self {
         let settings = [&["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"], settings].concat();
         let (mut cluster, dir) = (AMPORA.cluster_of_one(&settings), TestDir::new());
@@ -76,10 +76,7 @@ impl Site {
             Supervisor::run(&home, layout.collector, &file)
         };
         let supervisors = (0..layout.collectors).map(start_supervisor).collect();
-        // A supervisor that is still starting may overwrite an offer with its initial configuration.
-        cluster[1].until_agents("all collectors have started", |agents| {
-            agents.iter().filter(|agent| agent.config.effective_hash.is_some()).count() == layout.collectors
-        });
+        cluster[1].until_agents("all supervisors are connected", |agents| agents.len() == layout.collectors);
         Self { supervisors, traffic, cluster, layout, _proxy: proxy, _dir: dir }
     }
 

@@ -336,3 +336,25 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         assert!(next_message.is_none_or(|sent| sent.offer.is_some()));
     }
 }
+
+/// C-243: the agent reconnects before the old socket's task has reported the write.
+#[test]
+fn a_reconnect_that_overtakes_the_write_receipt_waits_for_it() {
+    for is_written in [true, false] {
+        let mut test = TestSession::with_known_agent();
+        test.confirms_writes = false;
+        test.session.restart(FIRST_ID).unwrap();
+        assert_eq!(test.next_unsolicited(), Some(RESTART));
+        test.connection.0 += 1;
+        test.reply_to(full_report(0).health(true));
+        assert_eq!(test.events, []);
+        assert_eq!(test.next_unsolicited(), None);
+        if is_written {
+            test.session.record_written(None, &[FIRST_ID], test.now);
+            assert_eq!(test.advance(0), [SessionEvent::RestartConfirmed(FIRST_ID)]);
+        } else {
+            assert_eq!(test.advance(RESTART_CONFIRM_MS), [SessionEvent::RestartUnconfirmed(FIRST_ID)]);
+        }
+        assert!(test.session.is_idle());
+    }
+}

@@ -1,0 +1,49 @@
+//! Holds back offers and commands while a supervisor starts.
+//!
+//! A supervisor connects before it has loaded its stored configuration. If an offer arrives in between, the supervisor
+//! may run the stored configuration and report the offered one as applied. See `docs/adr/2026-12-29-starting-supervisors.md`.
+
+use ampora_time::BootTime;
+
+use crate::wire;
+
+/// The longest wait for a sign that the agent has started. A supervisor gives one within a second.
+pub const STARTUP_WAIT_MS: u64 = 5_000;
+
+/// The wait for a starting agent.
+#[derive(Debug, Default)]
+pub(super) struct Startup {
+    /// The end of the wait; [`BootTime::ZERO`] if there is none, because an `Option` would enlarge every session.
+    until: BootTime,
+}
+
+impl Startup {
+    /// Begins the wait at a first message with blank health and no effective configuration. Other health ends it.
+    pub(super) fn observe(&mut self, message: &wire::AgentToServer, now: BootTime) {
+        let Some(health) = &message.health else {
+            return;
+        };
+        let mut files =
+            message.effective_config.iter().flat_map(|it| &it.config_map).flat_map(|it| it.config_map.values());
+        if *health != wire::ComponentHealth::default() {
+            self.until = self.until.min(now);
+        } else if message.sequence_num == 0 && files.all(|file| file.body.is_empty()) {
+            self.until = now + STARTUP_WAIT_MS;
+        }
+    }
+
+    pub(super) fn is_over(&self, now: BootTime) -> bool {
+        self.until <= now
+    }
+
+    /// Returns the time at which the messages that were held back are due.
+    pub(super) fn due_at(&self) -> Option<BootTime> {
+        Some(self.until).filter(|until| *until != BootTime::ZERO)
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: BootTime) {
+        if self.is_over(now) {
+            self.until = BootTime::ZERO;
+        }
+    }
+}
