@@ -60,7 +60,7 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
     // Telemetry gets only the files that agents leave.
     if let Some(possible) = process::raise_open_file_limit(opamp.max_connections + opamp.max_telemetry_connections) {
         opamp.max_telemetry_connections = u32::try_from(possible).unwrap_or(0).saturating_sub(opamp.max_connections);
-        tracing::info!(
+        tracing::debug!(
             "the open-file limit lowers opamp.max_telemetry_connections to {}",
             opamp.max_telemetry_connections
         );
