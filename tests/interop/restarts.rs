@@ -116,8 +116,8 @@ fn a_supervisor_that_starts_slowly_runs_what_it_confirms() {
     let dir = testbed.client_dir("agent");
     let local = dir.join("local.yaml");
     assert!(Command::new("mkfifo").arg(&local).status().unwrap().success());
-    let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
-    settings.agent.push("config_files: [local.yaml]".into());
+    let settings =
+        Settings { agent: &["config_files: [local.yaml]"], ..Settings::new(&testbed.opamp, Transport::WebSocket) };
     let supervisor = Supervisor::with(&dir, &settings);
     let uid = testbed.wait_for_uid();
     let mut pipe = fs::File::create(&local).unwrap();
