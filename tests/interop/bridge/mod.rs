@@ -51,7 +51,15 @@ fn start(testbed: &Testbed) -> (Kubernetes, Process) {
     });
     fs::write(dir.join("bridge.yaml"), config.to_string()).unwrap();
     let program = home.join("bridge");
-    let bridge = Process::with_children(&dir, "bridge", &[program.to_str().unwrap(), "--config-file=bridge.yaml"]);
+    let launch = || Process::with_children(&dir, "bridge", &[program.to_str().unwrap(), "--config-file=bridge.yaml"]);
+    let mut bridge = launch();
+    // The bridge exits until the API server's discovery lists the new kind. Kubernetes would restart its pod.
+    eventually("the bridge has connected", || {
+        if bridge.exit_status().is_some() {
+            bridge = launch();
+        }
+        testbed.node.agents().pop().ok_or_else(|| bridge.log())
+    });
     (cluster, bridge)
 }
 
