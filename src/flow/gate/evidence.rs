@@ -20,6 +20,8 @@ pub(crate) const DEFAULT_INTERVAL_MS: u64 = 60_000;
 pub(super) const MIN_ITEMS: u64 = 10;
 /// An agent was idle if it counted nothing in these intervals, the last eight.
 const RECENT: u32 = 0xff;
+/// This many busy intervals show steady traffic. As many again excuse each interval of a lull.
+const STEADY_INTERVALS: u32 = 5;
 
 /// Returns the time without an export after which an agent has stopped reporting.
 pub(crate) const fn overdue_ms(interval_ms: u64) -> u64 {
@@ -155,11 +157,15 @@ impl Past {
 }
 
 /// Returns whether a component has counted items in every interval since its traffic began, as far as 32 intervals
-/// back. The latest interval may be empty, because a shutdown can cut it short.
+/// back, apart from one short lull, such as a restart of the senders. The latest interval may be empty, because a
+/// shutdown can cut it short.
 pub(super) fn is_steady(component: &Component, seen: u32) -> bool {
     let skipped = u32::from(component.activity & 1 == 0);
     let activity = component.activity >> skipped;
-    let run = activity.trailing_ones();
+    let (run, busy) = (activity.trailing_ones(), activity.count_ones());
+    let empty = u32::BITS - activity.leading_zeros() - busy;
+    let runs = (activity & !(activity << 1)).count_ones();
     // A short run after a long silence is a burst.
-    run == activity.count_ones() && (run >= 5 || (run >= 2 && run + skipped + 1 >= seen))
+    let is_whole_life = runs == 1 && run + skipped + 1 >= seen;
+    run >= 2 && runs <= 2 && (busy >= STEADY_INTERVALS * (1 + empty) || is_whole_life)
 }

@@ -54,7 +54,7 @@ pub struct Change {
 pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let control = Control(old);
     let usual_shares = PerSignal::from_fn(|signal| control.usual_share(signal));
-    let usual_past = control.usual_past();
+    let usual_past = new.iter().any(Canary::lacks_past).then(|| control.usual_past()).flatten();
     let votes: Vec<Vote> =
         new.iter().map(|canary| Vote::of(canary, change, control, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };

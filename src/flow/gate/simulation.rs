@@ -14,7 +14,7 @@ use crate::{
 
 const TICK: u64 = 10;
 /// The time at which the canaries are offered the release. They restart and confirm within two ticks.
-pub(super) const OFFER: u64 = 420;
+pub(super) const OFFER: u64 = 2100;
 /// A rollout pauses if the verdict is still `suspect` or `backend` at this time.
 pub(super) const DEADLINE: u64 = OFFER + 2 * TICK + 300;
 pub(super) const END: u64 = OFFER + 480;
@@ -72,6 +72,10 @@ pub(super) struct Rollout {
     pub(super) canaries: usize,
     pub(super) others: usize,
     pub(super) traffic: Traffic,
+    /// The time for which the collectors have run before the offer, up to [`OFFER`].
+    pub(super) past: u64,
+    /// The time in which no agent has traffic.
+    pub(super) lull: Range<u64>,
     pub(super) old: Release,
     pub(super) new: Release,
     /// If set, only the first canary behaves like this.
@@ -93,6 +97,8 @@ impl Default for Rollout {
             canaries: 2,
             others: 2,
             traffic: Traffic::Steady,
+            past: 420,
+            lull: 0..0,
             old: Release::default(),
             new: Release::default(),
             first_canary: None,
@@ -111,7 +117,7 @@ impl Rollout {
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut agents: Vec<Agent<'_>> =
             (0..self.canaries + self.others).map(|n| Agent::new(self, n, &mut rng)).collect();
-        (TICK..=END).step_by(10).filter_map(move |now| {
+        (OFFER - self.past + TICK..=END).step_by(10).filter_map(move |now| {
             agents.iter_mut().for_each(|agent| agent.tick(now, &mut rng));
             (now >= OFFER && now.is_multiple_of(2 * TICK)).then(|| (now, self.judge(&agents, now)))
         })
@@ -154,6 +160,7 @@ struct Agent<'a> {
 
 impl<'a> Agent<'a> {
     fn new(rollout: &'a Rollout, number: usize, rng: &mut SmallRng) -> Self {
+        let began = OFFER - rollout.past;
         let mut agent = Self {
             rollout,
             number,
@@ -163,9 +170,9 @@ impl<'a> Agent<'a> {
             start: 0,
             readings: Vec::new(),
             queues: Vec::new(),
-            track: Track::new(second(0)),
+            track: Track::new(second(began)),
         };
-        agent.run(&rollout.old, rng.random_range(0..6) * TICK);
+        agent.run(&rollout.old, began + rng.random_range(0..6) * TICK);
         agent
     }
 
@@ -198,7 +205,7 @@ impl<'a> Agent<'a> {
 
     fn pass_items(&mut self, now: u64, rng: &mut SmallRng) {
         let offered = match self.rollout.traffic {
-            _ if !self.release.receives => 0,
+            _ if !self.release.receives || self.rollout.lull.contains(&now) => 0,
             Traffic::Until(end) if now > end => 0,
             Traffic::Steady | Traffic::Until(_) => rng.random_range(150..250),
             Traffic::Bursts(seconds) if rng.random_ratio(10, seconds) => rng.random_range(100..6000),

@@ -57,11 +57,19 @@ fn harmless(seed: u64) -> (usize, Rollout) {
     (situation, rollout)
 }
 
+/// Like [`harmless`], for collectors that have run for over half an hour, in which their senders paused once.
+fn harmless_after_a_lull(seed: u64) -> (usize, Rollout) {
+    let (situation, rollout) = harmless(seed);
+    let mut rng = SmallRng::seed_from_u64(seed.rotate_left(32));
+    let start = rng.random_range(0..END);
+    (situation, Rollout { past: OFFER, lull: start..start + rng.random_range(0..=300), ..rollout })
+}
+
 /// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak.
-fn false_alarms(rollouts: u64) -> (String, Vec<u64>) {
+fn false_alarms(rollouts: u64, draw: fn(u64) -> (usize, Rollout)) -> (String, Vec<u64>) {
     let (mut rows, mut blamed_seeds) = ([[0; 3]; SITUATIONS.len()], Vec::new());
     for seed in 0..rollouts {
-        let (situation, rollout) = harmless(seed);
+        let (situation, rollout) = draw(seed);
         let (mut blamed, mut decided, mut paused) = (false, false, false);
         for (now, judgment) in rollout.judgments(seed) {
             let waits = matches!(judgment.verdict, Verdict::Suspect | Verdict::Backend);
@@ -105,7 +113,7 @@ fn catches(rollouts: u64) -> String {
 
 #[test]
 fn no_harmless_rollout_of_a_few_hundred_is_blamed() {
-    let (table, blamed) = false_alarms(300);
+    let (table, blamed) = false_alarms(300, harmless);
     assert!(blamed.is_empty(), "{table}");
 }
 
@@ -119,9 +127,15 @@ mod nightly {
 
     #[test]
     fn at_most_one_of_10_000_harmless_rollouts_is_blamed() {
-        let (table, blamed) = false_alarms(10_000);
+        let (table, blamed) = false_alarms(10_000, harmless);
         assert!(blamed.len() <= 1, "{table}");
         assert_published(&table);
+    }
+
+    #[test]
+    fn at_most_one_of_10_000_harmless_rollouts_is_blamed_around_a_lull() {
+        let (table, blamed) = false_alarms(10_000, harmless_after_a_lull);
+        assert!(blamed.len() <= 1, "{table}");
     }
 
     #[test]

@@ -81,6 +81,16 @@ fn weak_evidence_only_pauses() {
 }
 
 #[test]
+fn an_earlier_lull_does_not_hide_a_loss() {
+    for (name, faulty) in faults() {
+        for end in [OFFER - 1200, OFFER - 300, OFFER - 120] {
+            let rollout = Rollout { past: OFFER, lull: end - 180..end, ..faulty.clone() };
+            assert_eq!(rollout.decision(end).1.verdict, Verdict::Losing, "{name}, {end}");
+        }
+    }
+}
+
+#[test]
 fn one_lying_agent_never_rolls_back() {
     for (name, faulty) in faults() {
         for (canaries, expected) in [(2, Verdict::Losing), (3, Verdict::Ok)] {
