@@ -217,6 +217,15 @@ impl Server {
         self.post("/dispatches", &body)
     }
 
+    /// Waits until the first delivery of the dispatch at `path` has a state, and returns it.
+    pub(crate) fn wait_for_delivery(&self, path: &str, state: &str) -> Value {
+        crate::deadline::until(state, || {
+            let dispatch = self.get(path);
+            let delivery = dispatch["deliveries"][0].clone();
+            (delivery["state"] == state).then_some(delivery).ok_or(dispatch)
+        })
+    }
+
     /// Returns how many messages were rejected for the given reason.
     pub(crate) fn rejected_count(&self, reason: &str) -> f64 {
         self.metric(&format!("ampora_opamp_frames_rejected_total{{reason=\"{reason}\"}}"))

@@ -1,6 +1,5 @@
 //! R. The restart command is sent only to agents that accept it, in a message of its own, and at most once.
 
-use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until;
@@ -31,14 +30,6 @@ pub(crate) const ROWS: &[Row] = &[
 fn restart(server: &Server, agent: &Agent<'_>) -> String {
     let dispatch = server.dispatch("restart", agent.uid).expect_status(202);
     format!("/dispatches/{}", dispatch["id"].as_str().unwrap())
-}
-
-fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
-    crate::deadline::until(state, || {
-        let dispatch = server.get(path);
-        let delivery = dispatch["deliveries"][0].clone();
-        (delivery["state"] == state).then_some(delivery).ok_or(dispatch)
-    })
 }
 
 fn expect_restart(agent: &mut Agent<'_>) {
@@ -129,20 +120,20 @@ fn c_243_result_is_observed() {
         let mut agent = Agent::introduced(&server, via);
         let path = restart(&server, &agent);
         expect_restart(&mut agent);
-        wait_for_delivery(&server, &path, "sent");
+        server.wait_for_delivery(&path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(false, "StatusStarting")));
-        wait_for_delivery(&server, &path, "sent");
+        server.wait_for_delivery(&path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
-        let delivery = wait_for_delivery(&server, &path, "succeeded");
+        let delivery = server.wait_for_delivery(&path, "succeeded");
         assert!(delivery["finished_at"].is_string(), "{via:?}: {delivery}");
 
         let path = restart(&server, &agent);
         expect_restart(&mut agent);
-        wait_for_delivery(&server, &path, "sent");
+        server.wait_for_delivery(&path, "sent");
         agent.reconnect();
         agent.sequence = 0;
         agent.hello();
-        wait_for_delivery(&server, &path, "succeeded");
+        server.wait_for_delivery(&path, "succeeded");
     }
 }
 
@@ -153,7 +144,7 @@ fn c_244_withdrawn_capability() {
         agent.send_part(messages::goodbye);
         server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         let path = restart(&server, &agent);
-        wait_for_delivery(&server, &path, "queued");
+        server.wait_for_delivery(&path, "queued");
         agent.reconnect();
         agent.capabilities &= !0x400;
         let mut later = vec![agent.send_heartbeat()];

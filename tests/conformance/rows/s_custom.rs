@@ -102,13 +102,6 @@ fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
     message.custom_message.expect("a custom message")
 }
 
-fn wait_for_delivery(agent: &Agent<'_>, path: &str, state: &str) {
-    crate::deadline::until(state, || {
-        let dispatch = agent.server.get(path);
-        (dispatch["deliveries"][0]["state"] == state).then_some(())
-    });
-}
-
 fn c_245_no_custom_capabilities() {
     let server = server::shared();
     for via in BOTH {
@@ -192,7 +185,7 @@ fn check_many_capabilities(agent: &mut Agent<'_>) {
     let dispatch = send(agent, "org.example.cap.200", b"").expect_status(202);
     let path = format!("/dispatches/{}", dispatch["id"].as_str().unwrap());
     agent.send_heartbeats(1);
-    wait_for_delivery(agent, &path, "failed");
+    agent.server.wait_for_delivery(&path, "failed");
 }
 
 fn c_251_in_order_and_once() {
@@ -205,7 +198,7 @@ fn c_251_in_order_and_once() {
         let later = agent.send_heartbeats(3);
         assert!(later.iter().all(|message| message.custom_message.is_none()));
         for path in paths {
-            wait_for_delivery(&agent, &path, "succeeded");
+            agent.server.wait_for_delivery(&path, "succeeded");
         }
     }
 }
@@ -227,7 +220,7 @@ fn c_252_bounded_queue() {
         }
         assert_eq!(received, (0..20).collect::<Vec<u8>>(), "{via:?}");
         for path in paths {
-            wait_for_delivery(&agent, &path, "succeeded");
+            agent.server.wait_for_delivery(&path, "succeeded");
         }
     }
 }
