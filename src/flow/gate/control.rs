@@ -16,7 +16,7 @@ pub(super) enum Comparison {
     /// This many agents show that the old release works.
     Works(usize),
     Suffers,
-    /// Its agents have had no traffic there, or their exports are still to come.
+    /// Its agents have had no traffic there, or may have the same backlog, or their exports are still to come.
     Unknown,
     /// No agent runs it, or none reports its metrics.
     Absent,
@@ -82,7 +82,7 @@ impl<'a> Control<'a> {
 
     fn compare_delivery(self, loss: &Loss, lasted_ms: u64) -> Comparison {
         let signal = loss.signal;
-        let (mut active, mut suffering, mut delivering) = (0, 0, [0; 2]);
+        let (mut active, mut suffering, mut lagging, mut delivering) = (0, 0, 0, [0; 2]);
         for evidence in self.reporting() {
             let process = &evidence.process;
             let intervals = process.intervals();
@@ -91,6 +91,7 @@ impl<'a> Control<'a> {
             let suffers = case.suffers();
             active += usize::from(suffers || (0..intervals).any(|interval| case.had_traffic(interval)));
             suffering += usize::from(suffers);
+            lagging += usize::from(loss.cause == Cause::Backlog && case.may_have_backlog());
             // If the old release has the same exporter, only that exporter speaks for its backend.
             let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
             let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
@@ -105,6 +106,7 @@ impl<'a> Control<'a> {
         // loss, and one in the interval before shows that none has just ended.
         match delivering {
             _ if suffering * 10 > active => Comparison::Suffers,
+            _ if lagging * 2 >= active => Comparison::Unknown,
             [0, _] | [_, 0] => Comparison::Unknown,
             [latest, _] => Comparison::Works(latest),
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::evidence::{Evidence, MIN_ITEMS, Past};
 use crate::{
     loss::{Cause, Loss, SUFFERING_PERCENT},
-    process::{INTERVALS, Process},
+    process::{Component, INTERVALS, Process},
     sample::Kind,
     signal::Signal,
 };
@@ -132,18 +132,23 @@ impl Case<'_> {
 
     /// Finds a queue that grows under steady traffic. Under bursts, a growing queue is doing its job.
     fn backlog(&self, interval: usize) -> Option<Loss> {
-        if !self.is_steady() {
-            return None;
-        }
+        self.lagging_exporter(interval).filter(|_| self.is_steady()).map(|exporter| Loss::at(exporter, Cause::Backlog))
+    }
+
+    /// Returns whether a queue has grown like a backlog, even if the traffic is not known to be steady.
+    pub(super) fn may_have_backlog(&self) -> bool {
+        (1..self.intervals).any(|before| self.lagging_exporter(before - 1).is_some())
+    }
+
+    fn lagging_exporter(&self, interval: usize) -> Option<&Component> {
         let accepted = self.process().counts(self.signal, interval).accepted;
-        let behind = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
+        self.process().of(Kind::Exporter, self.signal).find(|exporter| {
             let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
             let share =
                 self.past_share_of(&exporter.id).map_or_else(|| self.expected_share(), |share| share * self.kept);
             let grows = before.queue >= exporter.queue_capacity / 50 && before.queue > 0 && step.queue > before.queue;
             grows && falls_short(step.passed.into(), accepted, share, 0.75)
-        });
-        behind.map(|exporter| Loss::at(exporter, Cause::Backlog))
+        })
     }
 
     /// Finds that all exporters together have handled less than half of the expected items.

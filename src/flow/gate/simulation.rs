@@ -74,8 +74,8 @@ pub(super) struct Rollout {
     pub(super) traffic: Traffic,
     /// The time for which the collectors have run before the offer, up to [`OFFER`].
     pub(super) past: u64,
-    /// The time in which no agent has traffic.
-    pub(super) lull: Range<u64>,
+    /// The times in which no agent has traffic.
+    pub(super) lulls: Vec<Range<u64>>,
     pub(super) old: Release,
     pub(super) new: Release,
     /// If set, only the first canary behaves like this.
@@ -98,7 +98,7 @@ impl Default for Rollout {
             others: 2,
             traffic: Traffic::Steady,
             past: 420,
-            lull: 0..0,
+            lulls: Vec::new(),
             old: Release::default(),
             new: Release::default(),
             first_canary: None,
@@ -205,7 +205,7 @@ impl<'a> Agent<'a> {
 
     fn pass_items(&mut self, now: u64, rng: &mut SmallRng) {
         let offered = match self.rollout.traffic {
-            _ if !self.release.receives || self.rollout.lull.contains(&now) => 0,
+            _ if !self.release.receives || self.rollout.lulls.iter().any(|lull| lull.contains(&now)) => 0,
             Traffic::Until(end) if now > end => 0,
             Traffic::Steady | Traffic::Until(_) => rng.random_range(150..250),
             Traffic::Bursts(seconds) if rng.random_ratio(10, seconds) => rng.random_range(100..6000),

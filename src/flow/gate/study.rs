@@ -57,12 +57,21 @@ fn harmless(seed: u64) -> (usize, Rollout) {
     (situation, rollout)
 }
 
-/// Like [`harmless`], for collectors that have run for over half an hour, in which their senders paused once.
-fn harmless_after_a_lull(seed: u64) -> (usize, Rollout) {
+/// Like [`harmless`], for collectors that have run for over half an hour, in which their senders paused once or twice.
+fn harmless_with_lulls(seed: u64) -> (usize, Rollout) {
     let (situation, rollout) = harmless(seed);
     let mut rng = SmallRng::seed_from_u64(seed.rotate_left(32));
-    let start = rng.random_range(0..END);
-    (situation, Rollout { past: OFFER, lull: start..start + rng.random_range(0..=300), ..rollout })
+    let starts = [rng.random_range(0..END), rng.random_range(OFFER - 200..END + 200)];
+    let lulls = starts.map(|start| start..start + rng.random_range(0..=360)).into();
+    (situation, Rollout { past: OFFER, lulls, ..rollout })
+}
+
+/// Like [`harmless_with_lulls`], but the backend begins to take only two thirds of the steady traffic of both versions.
+fn slow_for_all(seed: u64) -> (usize, Rollout) {
+    let (situation, mut rollout) = harmless_with_lulls(seed * SITUATIONS.len() as u64 + 1);
+    (rollout.old.kept_percent, rollout.new.kept_percent) = (78, 78);
+    (rollout.traffic, rollout.outage.1) = (Traffic::Steady, Backend::Slow);
+    (situation, rollout)
 }
 
 /// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak.
@@ -117,6 +126,11 @@ fn no_harmless_rollout_of_a_few_hundred_is_blamed() {
     assert!(blamed.is_empty(), "{table}");
 }
 
+#[test]
+fn a_backend_that_is_slow_for_all_blames_no_version() {
+    assert_eq!(false_alarms(100, slow_for_all).1, [0; 0]);
+}
+
 mod nightly {
     use super::*;
 
@@ -134,8 +148,13 @@ mod nightly {
 
     #[test]
     fn at_most_one_of_10_000_harmless_rollouts_is_blamed_around_a_lull() {
-        let (table, blamed) = false_alarms(10_000, harmless_after_a_lull);
+        let (table, blamed) = false_alarms(10_000, harmless_with_lulls);
         assert!(blamed.len() <= 1, "{table}");
+    }
+
+    #[test]
+    fn a_backend_that_is_slow_for_all_blames_none_of_3_000_versions() {
+        assert_eq!(false_alarms(3_000, slow_for_all).1, [0; 0]);
     }
 
     #[test]

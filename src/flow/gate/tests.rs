@@ -84,7 +84,7 @@ fn weak_evidence_only_pauses() {
 fn an_earlier_lull_does_not_hide_a_loss() {
     for (name, faulty) in faults() {
         for end in [OFFER - 1200, OFFER - 300, OFFER - 120] {
-            let rollout = Rollout { past: OFFER, lull: end - 180..end, ..faulty.clone() };
+            let rollout = Rollout { past: OFFER, lulls: std::iter::once(end - 180..end).collect(), ..faulty.clone() };
             assert_eq!(rollout.decision(end).1.verdict, Verdict::Losing, "{name}, {end}");
         }
     }

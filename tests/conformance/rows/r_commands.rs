@@ -1,6 +1,5 @@
 //! R. The restart command is sent only to agents that accept it, in a message of its own, and at most once.
 
-
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until;
 use crate::messages;
