@@ -25,6 +25,8 @@ pub struct IndexedAgent {
     pub trigrams: Trigrams,
     /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
     name: Arc<str>,
+    /// The start of that name, padded with zeros. It avoids the third cache miss for most agents.
+    name_prefix: [u8; 16],
     /// The replicated record, with its secrets.
     pub record: Arc<AgentRecord>,
     /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
@@ -120,10 +122,12 @@ impl IndexedAgent {
     ) -> Self {
         let state = context.state(fleet, record);
         let desired = fleet.desired_in(group.cloned(), record);
+        let name = &record.description.name;
         Self {
             uid: record.uid,
             record: Arc::clone(record),
-            name: Arc::clone(&record.description.name),
+            name: Arc::clone(name),
+            name_prefix: std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0)),
             // If the description contains a secret, disable the trigram shortcut. Otherwise the duration of a viewer's
             // search could reveal the secret.
             trigrams: if redacted.description == record.description {
@@ -168,6 +172,11 @@ impl IndexedAgent {
     pub fn name(&self, role: Role) -> &str {
         let visible = self.visible_to(role);
         if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
+    }
+
+    /// Returns the first 16 bytes of the name as a big-endian number, unless the role sees a redacted record.
+    pub(crate) fn name_prefix(&self, role: Role) -> Option<u128> {
+        std::ptr::eq(self.visible_to(role), &*self.record).then(|| u128::from_be_bytes(self.name_prefix))
     }
 
     /// Returns the agent's redacted configuration error, if its configuration has failed.

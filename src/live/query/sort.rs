@@ -1,5 +1,6 @@
 //! Sorts agents for pagination. A page is selected in one pass with a page-sized heap; no sorted list is kept.
 
+use std::cell::Cell;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
@@ -45,6 +46,11 @@ impl SortKey {
         let (value, uid) = bytes.split_last_chunk()?;
         Some(Self { value: value.to_vec(), uid: InstanceUid::from_bytes(*uid) })
     }
+
+    /// Returns the first 16 bytes as a number. Keys whose abbreviations differ sort like these.
+    fn abbreviation(&self) -> u128 {
+        u128::from_be_bytes(std::array::from_fn(|at| self.value.get(at).copied().unwrap_or(0)))
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -84,6 +90,7 @@ impl Order {
     pub fn key(&self, agent: &IndexedAgent) -> SortKey {
         let mut key = SortKey::default();
         self.write_key(agent, &mut key);
+        debug_assert!(self.abbreviation(agent).is_none_or(|it| it == key.abbreviation()));
         key
     }
 
@@ -101,7 +108,10 @@ impl Order {
         let touch = |agent: &&Arc<IndexedAgent>| {
             if reads_names { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
         };
-        for agent in prefetched(agents, touch) {
+        let (lowest, highest) = (after.map_or(0, SortKey::abbreviation), Cell::new(u128::MAX));
+        let candidates =
+            agents.filter(|agent| self.abbreviation(agent).is_none_or(|it| (lowest..=highest.get()).contains(&it)));
+        for agent in prefetched(candidates, touch) {
             self.write_key(agent, &mut key);
             if after.is_some_and(|after| key <= *after) {
                 continue;
@@ -110,10 +120,37 @@ impl Order {
                 page.push(key.clone());
             } else if let Some(mut last) = page.peek_mut().filter(|last| key < **last) {
                 std::mem::swap(&mut *last, &mut key);
+            } else {
+                continue;
             }
+            highest.set(page.peek().filter(|_| page.len() == limit).map_or(u128::MAX, SortKey::abbreviation));
         }
         let keys = page.into_sorted_vec().into_iter();
         keys.filter_map(|key| index.agent(key.uid).cloned()).collect()
+    }
+
+    /// Returns the [abbreviation](SortKey::abbreviation) of an agent's key, if the entry of the index suffices for that.
+    /// It rules out most agents, unless their names begin alike.
+    fn abbreviation(&self, agent: &IndexedAgent) -> Option<u128> {
+        let (SortBy::Column(column), name) = (&self.by, agent.name_prefix(self.role)?) else { return None };
+        let before_name = |value: u8| {
+            if self.is_descending {
+                u128::from(!value) << 112 | 0xff << 104 | name >> 32
+            } else {
+                u128::from(value) << 112 | name >> 24
+            }
+        };
+        match column {
+            Column::Reserved(ReservedKey::State) => Some(before_name(agent.condition as u8)),
+            Column::Reserved(ReservedKey::Config) => Some(before_name(agent.config as u8)),
+            Column::Attribute(Key::Field(Field::Name)) if self.is_descending => {
+                // The name and its terminator are inverted, but the padding is not.
+                let padding_bits = 8 * 14_usize.saturating_sub(agent.name(self.role).len());
+                Some(!name >> 8 & u128::MAX << padding_bits)
+            }
+            Column::Attribute(Key::Field(Field::Name)) => Some(name >> 8),
+            Column::Reserved(_) | Column::Attribute(_) => None,
+        }
     }
 
     fn write_key(&self, agent: &IndexedAgent, key: &mut SortKey) {

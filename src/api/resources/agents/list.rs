@@ -111,7 +111,10 @@ impl Criteria {
 
     /// Returns the first `limit` matching agents that follow the key `after` in `order`.
     fn find(&self, index: &AgentIndex, order: &Order, after: Option<&SortKey>, limit: usize) -> Vec<Arc<IndexedAgent>> {
-        let matches = |agent: &&Arc<IndexedAgent>| self.filter.matches(agent) && self.meets_other_conditions(agent);
+        let matches_all = self.is_empty();
+        let matches = |agent: &&Arc<IndexedAgent>| {
+            matches_all || self.filter.matches(agent) && self.meets_other_conditions(agent)
+        };
         if let Some(uids) = &self.uids {
             let selected = uids.iter().filter_map(|uid| index.agent(*uid));
             order.first(index, selected.filter(matches), after, limit)

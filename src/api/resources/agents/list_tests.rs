@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::http::backend::Backend;
 use crate::testing::TestApp;
-use crate::testing::live::encoded;
+use crate::testing::live::{encoded, number_of};
 
 fn uid(number: u128) -> InstanceUid {
     InstanceUid::from_u128(number)
@@ -106,6 +106,24 @@ async fn agents_with_equal_values_are_sorted_by_name() {
     for (sort, expected) in [("state", [10, 11, 9]), ("zone", [10, 11, 9]), ("env", [11, 10, 9]), ("-env", [10, 9, 11])]
     {
         assert_eq!(app.list_agents(&format!("sort={sort}")).await, expected, "{sort}");
+    }
+}
+
+#[tokio::test]
+async fn small_pages_have_the_order_of_one_large_page_even_if_names_begin_alike() {
+    let (app, mut rng) = (app_with_agents().await, StdRng::seed_from_u64(1));
+    // A scan rules agents out only after its first batch.
+    for number in 7..150 {
+        let mut name = "a".repeat(rng.random_range(1..18));
+        name.extend((0..rng.random_range(0..3)).map(|_| ['\0', 'b', 'é'][rng.random_range(0..3)]));
+        let description = Some(Arc::new(Description { name: name.into(), ..Description::default() }));
+        app.report(app.add_agent(number, &[]), AgentUpdate { description, ..AgentUpdate::default() });
+        app.report_health(uid(number), if rng.random() { "" } else { "disk full" });
+    }
+    for sort in ["name", "-name", "state", "-state", "config", "-config"] {
+        let whole = app.get(&format!("/agents?fields=row&limit=200&sort={sort}")).await.ok(200);
+        let expected: Vec<_> = whole["items"].as_array().unwrap().iter().map(number_of).collect();
+        assert_eq!((expected.len(), app.list_agents(&format!("sort={sort}")).await), (149, expected), "{sort}");
     }
 }
 
