@@ -106,7 +106,7 @@ impl<'a> Control<'a> {
         // loss, and one in the interval before shows that none has just ended.
         match delivering {
             _ if suffering * 10 > active => Comparison::Suffers,
-            _ if lagging * 2 >= active => Comparison::Unknown,
+            _ if lagging > 0 && lagging * 2 >= active => Comparison::Unknown,
             [0, _] | [_, 0] => Comparison::Unknown,
             [latest, _] => Comparison::Works(latest),
         }
